@@ -19,9 +19,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // An auditLoad is three brokers on real disks and sockets. The first also commits the events of 40 further trails.
@@ -74,8 +74,8 @@ func (l auditLoad) must(err error) {
 type discardedCopies struct{}
 
 func (discardedCopies) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
-	if req, ok := req.(*brokerapi.CopyAuditRequest); ok {
-		resp := resp.(*brokerapi.CopyAuditResponse)
+	if req, ok := req.(*peer.CopyAuditRequest); ok {
+		resp := resp.(*peer.CopyAuditResponse)
 		for _, part := range req.Parts {
 			resp.Sizes = append(resp.Sizes, part.Offset+int64(len(part.Data)))
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -202,14 +203,14 @@ func TestPeerListener(t *testing.T) {
 			}
 		}
 
-		f("node1:7400", &wire.RaftRequest{Answer: true}, &wire.RaftResponse{}, wire.CodeUnsupported)
-		f("node1:7400", &wire.CommandRequest{}, &wire.CommandResponse{}, wire.CodeUnsupported)
-		f("node1:7400", &wire.IntroduceRequest{}, &wire.IntroduceResponse{}, wire.CodeUnsupported)
+		f("node1:7400", &peer.RaftRequest{Answer: true}, &peer.RaftResponse{}, wire.CodeUnsupported)
+		f("node1:7400", &peer.CommandRequest{}, &peer.CommandResponse{}, wire.CodeUnsupported)
+		f("node1:7400", &peer.IntroduceRequest{}, &peer.IntroduceResponse{}, wire.CodeUnsupported)
 		f("node1:7401", &wire.MetadataRequest{All: true}, &wire.MetadataResponse{}, wire.CodeUnsupported)
-		f("node1:7401", &wire.RaftRequest{Answer: true, Messages: [][]byte{{1, 2, 3}}}, &wire.RaftResponse{}, wire.CodeInvalidRequest)
-		f("node1:7401", &wire.CommandRequest{Command: []byte{1, 99}}, &wire.CommandResponse{}, wire.CodeInvalidRequest)
-		var who wire.IntroduceResponse
-		f("node1:7401", &wire.IntroduceRequest{}, &who, wire.CodeOK)
+		f("node1:7401", &peer.RaftRequest{Answer: true, Messages: [][]byte{{1, 2, 3}}}, &peer.RaftResponse{}, wire.CodeInvalidRequest)
+		f("node1:7401", &peer.CommandRequest{Command: []byte{1, 99}}, &peer.CommandResponse{}, wire.CodeInvalidRequest)
+		var who peer.IntroduceResponse
+		f("node1:7401", &peer.IntroduceRequest{}, &who, wire.CodeOK)
 		if who.Fresh || who.Incarnation != c.members[0].Broker().node.Dirs().Open()[0].ID() {
 			t.Fatalf("%+v", who)
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
 )
 
 // A BacklogWarning says how one of a topic's backlog.groups holds up its producers or its retention.
@@ -17,8 +17,8 @@ type BacklogWarning struct {
 
 // BacklogWarnings needs only the right to describe the topics, unlike Client.Health.
 func (o Operator) BacklogWarnings(ctx context.Context, topics ...string) ([]BacklogWarning, error) {
-	var resp brokerapi.CheckBacklogsResponse
-	err := o.administer(ctx, &brokerapi.CheckBacklogsRequest{Topics: topics}, &resp)
+	var resp wire.CheckBacklogsResponse
+	err := o.administer(ctx, &wire.CheckBacklogsRequest{Topics: topics}, &resp)
 	if err != nil {
 		return nil, fmt.Errorf("check the backlogs: %w", err)
 	}

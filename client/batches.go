@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
 )
 
 // recentBatchesTimeout bounds the wait for a leader, since the others' batches are a sample too.
@@ -29,9 +29,9 @@ func (o Operator) RecentBatches(ctx context.Context, topic string) (RecentBatche
 	if len(batches) == 0 && err != nil {
 		return RecentBatches{}, fmt.Errorf("read the recent batches of %q: %w", topic, err)
 	}
-	slices.SortStableFunc(batches, func(a, b brokerapi.RecentBatch) int { return cmp.Compare(b.AppendTime, a.AppendTime) })
+	slices.SortStableFunc(batches, func(a, b wire.RecentBatch) int { return cmp.Compare(b.AppendTime, a.AppendTime) })
 	var sum RecentBatches
-	for _, b := range batches[:min(len(batches), brokerapi.MaxRecentBatches)] {
+	for _, b := range batches[:min(len(batches), wire.MaxRecentBatches)] {
 		sum.Batches++
 		sum.Records += int64(b.Records)
 		sum.Since = time.UnixMilli(b.AppendTime)
@@ -40,7 +40,7 @@ func (o Operator) RecentBatches(ctx context.Context, topic string) (RecentBatche
 }
 
 // askLeadersForBatches returns the batches of the leaders that respond, and the first error of the others.
-func (c *Client) askLeadersForBatches(ctx context.Context, name string) ([]brokerapi.RecentBatch, error) {
+func (c *Client) askLeadersForBatches(ctx context.Context, name string) ([]wire.RecentBatch, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	t, err := c.meta.topic(ctx, name, true)
@@ -55,16 +55,16 @@ func (c *Client) askLeadersForBatches(ctx context.Context, name string) ([]broke
 	}
 	ctx, cancelCalls := context.WithTimeout(ctx, recentBatchesTimeout)
 	defer cancelCalls()
-	responses := make([]brokerapi.RecentBatchesResponse, len(leaders))
+	responses := make([]wire.RecentBatchesResponse, len(leaders))
 	failures := make([]error, len(leaders))
 	var calls sync.WaitGroup
 	for i, addr := range leaders {
 		calls.Go(func() {
-			failures[i] = c.meta.exchange(ctx, addr, &brokerapi.RecentBatchesRequest{Topic: name}, &responses[i])
+			failures[i] = c.meta.exchange(ctx, addr, &wire.RecentBatchesRequest{Topic: name}, &responses[i])
 		})
 	}
 	calls.Wait()
-	var batches []brokerapi.RecentBatch
+	var batches []wire.RecentBatch
 	for i, failure := range failures {
 		if failure == nil {
 			batches = append(batches, responses[i].Batches...)

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -37,7 +36,7 @@ func (l batchLeader) ServeCall(c *rpc.Call) {
 		time.AfterFunc(2*recentBatchesTimeout, func() { c.ReplyError(wire.CodeBusy) })
 		return
 	}
-	c.Reply(&brokerapi.RecentBatchesResponse{Batches: []brokerapi.RecentBatch{{AppendTime: int64(l.id), Records: 10 * int32(l.id)}}})
+	c.Reply(&wire.RecentBatchesResponse{Batches: []wire.RecentBatch{{AppendTime: int64(l.id), Records: 10 * int32(l.id)}}})
 }
 
 func TestRecentBatchesLeavesOutLeaders(t *testing.T) {

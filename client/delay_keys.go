@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/delaysearch"
 	"github.com/teralog/teralog/wire"
 )
@@ -56,7 +55,7 @@ func (k keyCanceller) cancel(ctx context.Context, keys [][]byte) (cancelled int6
 		return 0, errNullDelayKey
 	}
 	for len(keys) > 0 {
-		req := brokerapi.CancelKeysRequest{Txn: k.txn, Keys: firstKeys(keys), FirstAttempt: true}
+		req := wire.CancelKeysRequest{Txn: k.txn, Keys: firstKeys(keys), FirstAttempt: true}
 		resp, err := k.send(ctx, &req)
 		if err != nil {
 			return cancelled, fmt.Errorf("cancel delayed records of %s by key: %w", k.topic, err)
@@ -70,21 +69,21 @@ func (k keyCanceller) cancel(ctx context.Context, keys [][]byte) (cancelled int6
 }
 
 // firstKeys returns as many keys as fit one request, and at least one.
-func firstKeys(keys [][]byte) []brokerapi.CancelledKey {
-	keys = keys[:min(len(keys), brokerapi.MaxCancelledKeys)]
-	first, size := make([]brokerapi.CancelledKey, 0, len(keys)), 0
+func firstKeys(keys [][]byte) []wire.CancelledKey {
+	keys = keys[:min(len(keys), wire.MaxCancelledKeys)]
+	first, size := make([]wire.CancelledKey, 0, len(keys)), 0
 	for _, key := range keys {
 		size += len(key)
-		if len(first) > 0 && size > brokerapi.MaxCancelledKeyBytes {
+		if len(first) > 0 && size > wire.MaxCancelledKeyBytes {
 			break
 		}
-		first = append(first, brokerapi.CancelledKey{Key: key})
+		first = append(first, wire.CancelledKey{Key: key})
 	}
 	return first
 }
 
 // send completes req with its topic and a session, which all its attempts share.
-func (k keyCanceller) send(ctx context.Context, req *brokerapi.CancelKeysRequest) (resp brokerapi.CancelKeysResponse, err error) {
+func (k keyCanceller) send(ctx context.Context, req *wire.CancelKeysRequest) (resp wire.CancelKeysResponse, err error) {
 	ctx, cancel := k.c.bounded(ctx)
 	defer cancel()
 	req.Session = k.c.delaySessions.take(anyShard)

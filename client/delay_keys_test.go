@@ -8,7 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -22,7 +21,7 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 			broker := newFake(t, map[string]int{"t": 1})
 			var requests []string
 			broker.intercept(func(c *rpc.Call) bool {
-				var req brokerapi.CancelKeysRequest
+				var req wire.CancelKeysRequest
 				if c.API != req.API() || c.Decode(&req) != nil {
 					return false
 				}
@@ -33,7 +32,7 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 				outcome := append(outcomes, nil)[min(len(requests), len(outcomes))]
 				requests = append(requests, attempt)
 				if outcome == nil || outcome == more {
-					c.Reply(&brokerapi.CancelKeysResponse{Cancelled: 1, More: outcome == more})
+					c.Reply(&wire.CancelKeysResponse{Cancelled: 1, More: outcome == more})
 				} else {
 					c.ReplyError(outcome)
 				}
@@ -51,8 +50,8 @@ func TestCancelDelaysByKeyRequests(t *testing.T) {
 	f(nil, "", 0, nil)
 	f(append(keys(2000, 1), nil), "", 0, wire.CodeInvalidRequest)
 	f(keys(1025, 0), "1:1024 2:1", 2, nil)
-	f(keys(3, brokerapi.MaxCancelledKeyBytes/2), "1:2 2:1", 2, nil)
-	f(keys(2, brokerapi.MaxCancelledKeyBytes+1), "1:1 2:1", 2, nil)
+	f(keys(3, wire.MaxCancelledKeyBytes/2), "1:2 2:1", 2, nil)
+	f(keys(2, wire.MaxCancelledKeyBytes+1), "1:1 2:1", 2, nil)
 	f(keys(2, 1), "1:2 1:2 2:2", 2, nil, wire.CodeCoordinatorUnavailable, more)
 	f(keys(1, 1), "1:1 2:1", 1, wire.CodeDenied, more, wire.CodeDenied)
 	f(keys(1, 1), "1:1 1:1", 0, ErrUnanswered, wire.CodeCoordinatorUnavailable, wire.CodeDenied)

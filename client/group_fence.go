@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -210,13 +209,13 @@ func (g *GroupConsumer) probe(ctx context.Context, topic string, id wire.Partiti
 
 // confirmEnd returns nil if no later leader can commit records of earlier epochs after end.
 func (g *GroupConsumer) confirmEnd(ctx context.Context, name string, id wire.PartitionID, end Found) error {
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(id, end.Epoch, end.Offset)}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: wire.EndProbe(id, end.Epoch, end.Offset)}
 	var resp wire.FetchResponse
 	err := g.c.onLeader(ctx, name, id.Partition, id.Topic, func(conn *rpc.Conn, _ *topic) error { return conn.Do(ctx, req, &resp) })
 	if err != nil {
 		return err
 	}
-	return brokerapi.CheckEndProbe(resp.Partitions)
+	return wire.CheckEndProbe(resp.Partitions)
 }
 
 // firstEpoch returns the leader epoch of the first record within b, or ErrEnd.

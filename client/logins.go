@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -17,8 +16,8 @@ type Logins struct {
 
 // Logins returns whether the cluster requires logins. It needs feature level 7.
 func (o Operator) Logins(ctx context.Context) (Logins, error) {
-	var resp brokerapi.LoginsResponse
-	err := o.askAny(ctx, &brokerapi.LoginsRequest{Action: brokerapi.LoginsDescribe}, &resp)
+	var resp wire.LoginsResponse
+	err := o.askAny(ctx, &wire.LoginsRequest{Action: wire.LoginsDescribe}, &resp)
 	return Logins(resp), err
 }
 
@@ -26,11 +25,11 @@ func (o Operator) Logins(ctx context.Context) (Logins, error) {
 // restart without auth, and each requires logins until then; all must be running. True undoes
 // that, and fails unless every broker still requires logins.
 func (o Operator) RequireLogins(ctx context.Context, required bool) (Logins, error) {
-	req := &brokerapi.LoginsRequest{Request: newRequest(), Action: brokerapi.LoginsOff}
+	req := &wire.LoginsRequest{Request: newRequest(), Action: wire.LoginsOff}
 	if required {
-		req.Action = brokerapi.LoginsOn
+		req.Action = wire.LoginsOn
 	}
-	var resp brokerapi.LoginsResponse
+	var resp wire.LoginsResponse
 	err := sendChange(ctx, o.askAny, req, &resp)
 	return Logins(resp), err
 }

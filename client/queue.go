@@ -10,7 +10,6 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/worker"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -24,16 +23,16 @@ func (o Operator) IsQueue(ctx context.Context, group string) (bool, error) {
 	return d.IsQueue, err
 }
 
-func (c *Client) describeQueue(ctx context.Context, group string) (d brokerapi.DescribeQueueResponse, err error) {
+func (c *Client) describeQueue(ctx context.Context, group string) (d wire.DescribeQueueResponse, err error) {
 	if err := wire.CheckGroupName(group); err != nil {
 		return d, err
 	}
-	err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, &brokerapi.DescribeQueueRequest{Group: group}, &d)
+	err = c.coordinators.ask(ctx, wire.GroupCoordinator, group, &wire.DescribeQueueRequest{Group: group}, &d)
 	return d, err
 }
 
 // checkForQueue refuses the options that a queue would ignore. It needs them without their defaults.
-func (o *HandlerOptions) checkForQueue(rules brokerapi.QueueRules) error {
+func (o *HandlerOptions) checkForQueue(rules wire.QueueRules) error {
 	var why string
 	switch {
 	case o.Retry.Mode != RetryInPlace || len(o.Retry.Delays) > 0:
@@ -72,7 +71,7 @@ type queueHost struct {
 }
 
 // work runs h as the member's handler.
-func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules brokerapi.QueueRules, h BatchHandler) error {
+func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules wire.QueueRules, h BatchHandler) error {
 	c := m.c
 	m.id, m.stale, m.views = randomName(), make(chan struct{}, 1), make(chan worker.View)
 	ctx, stop := context.WithCancelCause(ctx)
@@ -138,7 +137,7 @@ func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done fu
 	h.handler.attempt(ctx, batch, 0, done) // ctx has the time-out
 }
 
-func (h *queueHost) Failed(r *worker.Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string) {
+func (h *queueHost) Failed(r *worker.Record, rules wire.QueueRules, err error) (ackType uint8, reason string) {
 	_, permanent := errors.AsType[permanentError](err)
 	if h.o.OnFailure != nil {
 		f := Failure{Delivery: queueDelivery(r), Err: err}
@@ -149,9 +148,9 @@ func (h *queueHost) Failed(r *worker.Record, rules brokerapi.QueueRules, err err
 		h.o.OnFailure(f)
 	}
 	if permanent {
-		return brokerapi.AckReject, reasonOf(err)
+		return wire.AckReject, reasonOf(err)
 	}
-	return brokerapi.AckRelease, reasonOf(err)
+	return wire.AckRelease, reasonOf(err)
 }
 
 func queueDelivery(r *worker.Record) Delivery {

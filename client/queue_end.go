@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -15,7 +14,7 @@ const blockedChecks = 10
 
 // awaitEnd returns nil once the queue's workers have finished the records that its topics had at the
 // first check, including redriven ones and those of open transactions. It does not wait for the keys behind dead letters.
-func (m *queueMember) awaitEnd(ctx context.Context, rules brokerapi.QueueRules) error {
+func (m *queueMember) awaitEnd(ctx context.Context, rules wire.QueueRules) error {
 	ends := map[wire.PartitionID]wire.Offset{}
 	checks := 0
 	for task.Sleep(ctx, endCheckInterval) {
@@ -41,7 +40,7 @@ func (m *queueMember) awaitEnd(ctx context.Context, rules brokerapi.QueueRules) 
 // unfinished reports whether any partition has work, and whether any waits only for dead letters.
 // It adds the missing partitions to ends, and sets m.awaited.
 func (m *queueMember) unfinished(
-	ctx context.Context, topics []string, rules brokerapi.QueueRules, ends map[wire.PartitionID]wire.Offset,
+	ctx context.Context, topics []string, rules wire.QueueRules, ends map[wire.PartitionID]wire.Offset,
 ) (open, blocked bool, _ error) {
 	if len(topics) == 0 {
 		return false, false, nil

@@ -8,7 +8,6 @@ import (
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/worker"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
@@ -28,7 +27,7 @@ type queueMember struct {
 type queueAssignment struct {
 	topics     []string
 	partitions []wire.PartitionID
-	rules      brokerapi.QueueRules
+	rules      wire.QueueRules
 }
 
 func (m *queueMember) suspect() {
@@ -38,8 +37,8 @@ func (m *queueMember) suspect() {
 	}
 }
 
-func (m *queueMember) heartbeat(ctx context.Context, epoch int32, topics []string) (resp brokerapi.QueueHeartbeatResponse, err error) {
-	req := &brokerapi.QueueHeartbeatRequest{Group: m.o.Group, Member: m.id, Client: m.c.o.Name, Epoch: epoch, Topics: topics}
+func (m *queueMember) heartbeat(ctx context.Context, epoch int32, topics []string) (resp wire.QueueHeartbeatResponse, err error) {
+	req := &wire.QueueHeartbeatRequest{Group: m.o.Group, Member: m.id, Client: m.c.o.Name, Epoch: epoch, Topics: topics}
 	err = m.c.coordinators.ask(ctx, wire.GroupCoordinator, m.o.Group, req, &resp)
 	return resp, err
 }
@@ -47,7 +46,7 @@ func (m *queueMember) heartbeat(ctx context.Context, epoch int32, topics []strin
 // run sends heartbeats until ctx ends or the coordinator refuses the member for good.
 func (m *queueMember) run(ctx context.Context) error {
 	defer m.leave()
-	sub, epoch := newSubscription(m.o.Topics, m.o.Pattern), int32(brokerapi.JoinEpoch)
+	sub, epoch := newSubscription(m.o.Topics, m.o.Pattern), int32(wire.JoinEpoch)
 	var current queueAssignment
 	for pause := time.Duration(0); task.Sleep(ctx, pause); {
 		if err := sub.update(ctx, m.c.meta); err != nil {
@@ -56,16 +55,16 @@ func (m *queueMember) run(ctx context.Context) error {
 		if len(sub.topics) == 0 { // a member needs a topic
 			m.leave()
 			m.latest.Store(new(queueAssignment))
-			epoch, pause = brokerapi.JoinEpoch, patternInterval
+			epoch, pause = wire.JoinEpoch, patternInterval
 			continue
 		}
 		var declared []string
-		if epoch == brokerapi.JoinEpoch || !slices.Equal(sub.topics, current.topics) {
+		if epoch == wire.JoinEpoch || !slices.Equal(sub.topics, current.topics) {
 			declared = sub.topics
 		}
 		resp, err := m.heartbeat(ctx, epoch, declared)
 		if membershipLost(err) { // locks do not depend on it
-			epoch, pause = brokerapi.JoinEpoch, retry.PollInterval
+			epoch, pause = wire.JoinEpoch, retry.PollInterval
 			continue
 		} else if err != nil {
 			return err
@@ -88,7 +87,7 @@ func (m *queueMember) run(ctx context.Context) error {
 func (m *queueMember) leave() {
 	ctx, cancel := m.c.boundedBy(context.Background(), 3*time.Second)
 	defer cancel()
-	_, _ = m.heartbeat(ctx, brokerapi.LeaveEpoch, nil)
+	_, _ = m.heartbeat(ctx, wire.LeaveEpoch, nil)
 }
 
 // followLeaders sends views on demand, and also periodically: a leader that has missed

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -75,8 +74,8 @@ func (o Operator) checkNoDelaysOf(ctx context.Context, user string) error {
 	ctx, cancel := o.bounded(ctx)
 	defer cancel()
 	counts, err := listShards(ctx, o.Client, wire.DelayCoordinator, func(shard int32) (int64, error) {
-		var resp brokerapi.UserDelaysResponse
-		err := o.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &brokerapi.UserDelaysRequest{Shard: shard, User: user}, &resp)
+		var resp wire.UserDelaysResponse
+		err := o.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &wire.UserDelaysRequest{Shard: shard, User: user}, &resp)
 		return resp.Pending, err
 	})
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -27,7 +28,7 @@ type cluster struct {
 
 	messages  []message
 	held      [4][4]bool // by sender and receiver
-	tamper    func(*wire.ReplicaFetchResponse)
+	tamper    func(*peer.ReplicaFetchResponse)
 	positions int // sent in requests
 	requests  int
 	empty     int // responses without results
@@ -118,7 +119,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 		}
 	}
 	cancel := caller.rt.Wheel.At(at(c.ms+1000).Mono, func() { end(nil, wire.CodeTimeout) })
-	if r, ok := req.(*wire.ReplicaFetchRequest); ok {
+	if r, ok := req.(*peer.ReplicaFetchRequest); ok {
 		c.positions += len(r.Positions)
 		c.requests++
 	}
@@ -128,7 +129,7 @@ func (c *cluster) call(from, to *node, req, resp wire.Message, done func(*mem.Bu
 			return
 		}
 		rpc.CallLocal(to.set.ServePeer, req, resp, func(body *mem.Buf, err error) {
-			if r, ok := resp.(*wire.ReplicaFetchResponse); ok {
+			if r, ok := resp.(*peer.ReplicaFetchResponse); ok {
 				if len(r.Results)+len(r.Watermarks) == 0 {
 					c.empty++
 				}

@@ -46,7 +46,7 @@ type SetConfig struct {
 	MaxProducers int64
 
 	// Cores is how many processors the node may use. Unless it is 0, the node may fetch from one leader in
-	// several sessions. Call must then give each wire.ReplicaFetchRequest.Fetcher a connection of its own.
+	// several sessions. Call must then give each peer.ReplicaFetchRequest.Fetcher a connection of its own.
 	Cores    int
 	Fetchers int // see Set.SetFetchers
 

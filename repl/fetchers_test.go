@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -45,7 +46,7 @@ func (c *connections) queue(fetcher uint16) chan func() {
 }
 
 func (c *connections) call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
-	q := c.queue(req.(*wire.ReplicaFetchRequest).Fetcher)
+	q := c.queue(req.(*peer.ReplicaFetchRequest).Fetcher)
 	timeout := time.AfterFunc(5*time.Second, func() { done(nil, wire.ErrConnLost) })
 	rpc.CallLocal(c.leader.ServePeer, req, resp, func(body *mem.Buf, err error) {
 		q <- func() {

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A follower copies the leader's log: it reports its position and applies each
@@ -92,12 +93,12 @@ func (f *follower) lane() fetch.Lane {
 	return fetch.LaneCatchUp
 }
 
-func (f *follower) position(now mem.Now) wire.ReplicaPosition {
+func (f *follower) position(now mem.Now) peer.ReplicaPosition {
 	o, log := f.log.offsets, f.log.view()
 	if !f.caughtUp && f.repairer.Inconclusive() {
 		o.highWatermark = max(o.highWatermark-1, 0) // makes an idle leader respond; the repair may need CaughtUp
 	}
-	return wire.ReplicaPosition{
+	return peer.ReplicaPosition{
 		ID:             f.log.name.ID,
 		LeaderEpoch:    f.role.current.LeaderEpoch,
 		PartitionEpoch: f.role.current.PartitionEpoch,
@@ -152,7 +153,7 @@ func (f *follower) AfterIteration() { f.loop.AfterIteration() }
 func (f *follower) Poll() { f.loop.Poll() }
 
 // Apply acts on the leader's result for the current position; see fetch.Follower.
-func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
+func (f *follower) Apply(r *peer.ReplicaResult, now mem.Now) (complete bool) {
 	if f.loop.Err() != nil {
 		return false
 	}
@@ -164,7 +165,7 @@ func (f *follower) Apply(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 	return complete
 }
 
-func (f *follower) obey(r *wire.ReplicaResult, now mem.Now) (complete bool) {
+func (f *follower) obey(r *peer.ReplicaResult, now mem.Now) (complete bool) {
 	switch r.Code {
 	case wire.CodeOK:
 		// A result sent ahead may continue another session's result for the same token.
@@ -184,7 +185,7 @@ func (f *follower) obey(r *wire.ReplicaResult, now mem.Now) (complete bool) {
 }
 
 // replicate appends the result's batches and adopts its watermarks.
-func (f *follower) replicate(r *wire.ReplicaResult, now mem.Now) (complete bool) {
+func (f *follower) replicate(r *peer.ReplicaResult, now mem.Now) (complete bool) {
 	switch err := f.append(r, now); {
 	case err == nil:
 		f.corrupt, complete = 0, true
@@ -225,7 +226,7 @@ func (f *follower) Commit(highWatermark wire.Offset) {
 }
 
 // append stores the result's batches.
-func (f *follower) append(r *wire.ReplicaResult, now mem.Now) error {
+func (f *follower) append(r *peer.ReplicaResult, now mem.Now) error {
 	// Only committed records are compacted. Outside the ISR the high watermark does not
 	// show which those are, since that of a new leader may lag.
 	if !f.role.inSync() || f.log.flush.End() < r.HighWatermark {

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // newUncommittedCluster has three flushed, uncommitted records of epoch 1 on node 2, which is isolated.
@@ -22,14 +23,14 @@ func newUncommittedCluster(t *testing.T) *cluster {
 }
 
 // apply gives a follower a result as if its leader had sent it.
-func (c *cluster) apply(id wire.NodeID, r wire.ReplicaResult) {
+func (c *cluster) apply(id wire.NodeID, r peer.ReplicaResult) {
 	p := c.nodes[id].p
 	p.loop.Post(func(now mem.Now) { p.follower.Apply(&r, now) })
 	c.run(0)
 }
 
 func TestRecordsThatMayBeCommittedGoToQuarantine(t *testing.T) {
-	f := func(r wire.ReplicaResult, tiered bool, unclean, unverified wire.Epoch, want string) {
+	f := func(r peer.ReplicaResult, tiered bool, unclean, unverified wire.Epoch, want string) {
 		t.Helper()
 		c := newUncommittedCluster(t)
 		c.state.Tiered, c.state.UncleanEpoch, c.state.UnverifiedEpoch = tiered, unclean, unverified
@@ -38,13 +39,13 @@ func TestRecordsThatMayBeCommittedGoToQuarantine(t *testing.T) {
 		c.want("end, quarantined", []any{c.view(2).End, c.ranges(2, LogQuarantined)}, []any{r.Offset, want})
 	}
 
-	truncate := wire.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: 1}
+	truncate := peer.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: 1}
 	f(truncate, false, 0, 0, "")
 	f(truncate, false, 1, 1, "") // those elections precede the records
 	f(truncate, false, 2, 0, "1-3")
 	f(truncate, false, 0, 2, "1-3")
 
-	restart := wire.ReplicaResult{Code: wire.CodeOutOfRange, Offset: 9}
+	restart := peer.ReplicaResult{Code: wire.CodeOutOfRange, Offset: 9}
 	f(restart, false, 2, 0, "") // they have expired
 	f(restart, true, 1, 1, "")
 	f(restart, true, 2, 0, "0-3")
@@ -55,7 +56,7 @@ func TestNoTruncationWithoutTheCopyInQuarantine(t *testing.T) {
 	c := newUncommittedCluster(t)
 	c.electUnclean(1)
 	c.nodes[2].fs.Fail("open:quarantine", 0, syscall.ENOSPC)
-	c.apply(2, wire.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: 1})
+	c.apply(2, peer.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: 1})
 	c.want("end, failure", []any{c.view(2).End, c.ranges(2, ReplicaFailed)}, "[3 1-0]")
 }
 
@@ -74,14 +75,14 @@ func TestFailedEditTakesTheFollowerOffline(t *testing.T) {
 		c.want(name, []any{wire.CodeOf(c.view(2).Err), c.view(2).End, c.ranges(2, LogTruncated)}, "[OFFLINE 3 ]")
 	}
 
-	f("restart", func(c *cluster) { c.apply(2, wire.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: -1}) })
-	f("skip", func(c *cluster) { c.apply(2, wire.ReplicaResult{Code: wire.CodeCorrupt, Epoch: 1, Offset: 5}) })
+	f("restart", func(c *cluster) { c.apply(2, peer.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: -1}) })
+	f("skip", func(c *cluster) { c.apply(2, peer.ReplicaResult{Code: wire.CodeCorrupt, Epoch: 1, Offset: 5}) })
 	f("rewind", func(c *cluster) { c.rewind(1, 1) })
 }
 
 func TestFollowerTrimsOnlyCommittedRecords(t *testing.T) {
 	c := newUncommittedCluster(t)
-	c.apply(2, wire.ReplicaResult{Start: 2, HighWatermark: 1})
+	c.apply(2, peer.ReplicaResult{Start: 2, HighWatermark: 1})
 	c.want("error, start", []any{c.view(2).Err, c.view(2).Start}, "[<nil> 1]")
 }
 

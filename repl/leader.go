@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/pending"
 	"github.com/teralog/teralog/repl/internal/repair"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A leader decides which writes are allowed, how far the high watermark may rise,
@@ -109,7 +110,7 @@ func (l *leader) commitBound(now mem.Now) wire.Offset {
 }
 
 // Report implements fetch.Leader. Any goroutine may call it.
-func (l *leader) Report(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (taken, commits bool) {
+func (l *leader) Report(node wire.NodeID, brokerEpoch int64, at *peer.ReplicaPosition, now time.Duration) (taken, commits bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	bound, taken := l.tracker.Progress(node, brokerEpoch, at, now)

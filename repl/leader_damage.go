@@ -8,11 +8,12 @@ import (
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/repl/internal/isr"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Resolve implements fetch.Leader: it decides what a follower does when the leader
 // cannot send the records it needs. Any goroutine may call it.
-func (l *leader) Resolve(m fetch.Miss, res *wire.ReplicaResult, done func()) {
+func (l *leader) Resolve(m fetch.Miss, res *peer.ReplicaResult, done func()) {
 	posted := l.log.editor.WithLog(func(now mem.Now, offline error) {
 		if offline == nil && l.role.leadsIn(m.Epoch) {
 			l.completeResult(m, res, now)
@@ -24,7 +25,7 @@ func (l *leader) Resolve(m fetch.Miss, res *wire.ReplicaResult, done func()) {
 	}
 }
 
-func (l *leader) completeResult(m fetch.Miss, res *wire.ReplicaResult, now mem.Now) {
+func (l *leader) completeResult(m fetch.Miss, res *peer.ReplicaResult, now mem.Now) {
 	switch m.Code {
 	case wire.CodeOutOfRange:
 		res.Code, res.State = m.Code, l.log.storage.ProducersBefore(res.Offset)

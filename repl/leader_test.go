@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestPositionsOfEarlierEpochsAreNoProgress(t *testing.T) {
@@ -33,7 +34,7 @@ func TestDrainWaitsForWritesWithOneAck(t *testing.T) {
 func TestLeaderRestartsNoFollowerOfAnotherEpoch(t *testing.T) {
 	c := newCluster(t, Settings{})
 	for epoch, want := range []wire.Code{wire.CodeOutOfRange, wire.CodeStorageError} {
-		res := wire.ReplicaResult{Code: wire.CodeStorageError}
+		res := peer.ReplicaResult{Code: wire.CodeStorageError}
 		c.nodes[1].p.leader.Resolve(fetch.Miss{Code: wire.CodeOutOfRange, Epoch: wire.Epoch(epoch)}, &res, func() {})
 		c.run(0)
 		c.want("result", res.Code, want)

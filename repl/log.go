@@ -91,7 +91,7 @@ func (l *localLog) append(batches []wire.Batch, end wire.Offset, epoch wire.Epoc
 	return at, nil
 }
 
-// appendReplicated appends batches that already have their offsets. deferFrom is that of wire.ReplicaResult.
+// appendReplicated appends batches that already have their offsets. deferFrom is that of peer.ReplicaResult.
 func (l *localLog) appendReplicated(data []byte, epoch wire.Epoch, deferFrom wire.Offset, now mem.Now) error {
 	if len(data) == 0 { // the leader repeats it until the flush begins, even if the deferred batches are compacted away
 		l.flush.Require(min(deferFrom, l.flush.End()))

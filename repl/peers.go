@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -27,12 +28,12 @@ func (t transport) Call(to wire.NodeID, lane fetch.Lane, req, resp wire.Message,
 }
 
 // PeerAPIs returns the APIs that ServePeer handles.
-func PeerAPIs() []wire.API { return []wire.API{wire.APIReplicaFetch, wire.APIReplicaRead} }
+func PeerAPIs() []wire.API { return []wire.API{peer.APIReplicaFetch, peer.APIReplicaRead} }
 
 // ServePeer handles another replica's request. It does not wait for the disk.
 func (s *Set) ServePeer(c *rpc.Call) {
 	serve := s.fetchServer.Serve
-	if c.API == wire.APIReplicaRead {
+	if c.API == peer.APIReplicaRead {
 		serve = s.serveRead
 	}
 	if err := serve(c); err != nil {
@@ -42,7 +43,7 @@ func (s *Set) ServePeer(c *rpc.Call) {
 
 // serveRead gives another replica batches for a repair.
 func (s *Set) serveRead(c *rpc.Call) error {
-	var req wire.ReplicaReadRequest
+	var req peer.ReplicaReadRequest
 	if err := c.Decode(&req); err != nil {
 		return err
 	}
@@ -94,9 +95,9 @@ func (s *Set) SetParking(on bool) {
 	s.fetchServer.SetParking(on)
 }
 
-// ReplicatesWith reports whether this node and peer exchange more than parked fetches, or fail to.
-func (s *Set) ReplicatesWith(peer wire.NodeID) bool {
-	return s.fetchServer.Active(peer) || s.fetchClient.Active(peer)
+// ReplicatesWith reports whether this node and another exchange more than parked fetches, or fail to.
+func (s *Set) ReplicatesWith(other wire.NodeID) bool {
+	return s.fetchServer.Active(other) || s.fetchClient.Active(other)
 }
 
 // WantedCompaction returns the offset up to which this replica must be compacted

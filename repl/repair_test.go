@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -43,7 +44,7 @@ func (c *cluster) discover(id wire.NodeID, offset wire.Offset) {
 
 func TestBitFlipInTransit(t *testing.T) {
 	c := newCluster(t, Settings{})
-	c.tamper = func(r *wire.ReplicaFetchResponse) {
+	c.tamper = func(r *peer.ReplicaFetchResponse) {
 		if len(r.Results) > 0 && len(r.Results[0].Data) > 0 {
 			r.Results[0].Data[wire.HeaderSize] ^= 1
 			c.tamper = nil
@@ -347,17 +348,17 @@ func TestNoRepairWithoutTheReplayMarker(t *testing.T) {
 func TestDonorSaysWhyItSendsNothing(t *testing.T) {
 	c := newCluster(t, Settings{})
 	c.write(1, acksAll, 1)
-	read := func(req wire.ReplicaReadRequest) *outcome {
+	read := func(req peer.ReplicaReadRequest) *outcome {
 		o := &outcome{"waiting"}
 		req.ID, req.To = testID, 1
-		rpc.CallLocal(c.nodes[1].set.ServePeer, &req, new(wire.ReplicaReadResponse), func(_ *mem.Buf, err error) { o.set(0, err) })
+		rpc.CallLocal(c.nodes[1].set.ServePeer, &req, new(peer.ReplicaReadResponse), func(_ *mem.Buf, err error) { o.set(0, err) })
 		return o
 	}
-	o := read(wire.ReplicaReadRequest{RewindEpoch: 1})
+	o := read(peer.ReplicaReadRequest{RewindEpoch: 1})
 	c.run(0)
 	c.want("before it has followed a failback", o, "BUSY")
 	for range 17 {
-		o = read(wire.ReplicaReadRequest{})
+		o = read(peer.ReplicaReadRequest{})
 	}
 	c.want("beside 16 other reads", o, "BUSY")
 }

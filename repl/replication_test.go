@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const acksAll, acksOne = wire.AcksAll, 1
@@ -625,7 +626,7 @@ func TestRestartedLogKnowsProducerWithBatchesInFlight(t *testing.T) {
 		for i := range inFlight {
 			c.send(7, 6+3*i)
 		}
-		c.tamper = func(resp *wire.ReplicaFetchResponse) {
+		c.tamper = func(resp *peer.ReplicaFetchResponse) {
 			for i := range resp.Results {
 				if r := &resp.Results[i]; len(r.Data) > 0 {
 					r.Code, r.Data = wire.CodeDiskSlow, nil

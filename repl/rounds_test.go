@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestOneRequestPerRound(t *testing.T) {
@@ -75,7 +76,7 @@ func TestResultsSentAhead(t *testing.T) {
 	for seed := range testenv.Cases(uint64(60)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		c := newDelayedCluster(t, Settings{Flush: []FlushMode{Async, Sync}[seed%2], Log: smallSegments.Log}, []int{2, 2, 6}[seed%3])
-		c.tamper = func(resp *wire.ReplicaFetchResponse) {
+		c.tamper = func(resp *peer.ReplicaFetchResponse) {
 			for i := range resp.Results {
 				r := &resp.Results[i]
 				if r.Code == wire.CodeOK && r.Offset > 0 {

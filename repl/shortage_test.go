@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // atEveryShortage lets node 1 run out of descriptors, and then of space, at each
@@ -112,7 +113,7 @@ func TestShortageWhileUndoingAnAppend(t *testing.T) {
 			n.fs.Fail("open:"+segmentPath(0), 0, syscall.EMFILE)
 		}
 		data := c.read(2, 2, 8)
-		n.p.log.editor.WithLog(func(now mem.Now, _ error) { n.p.follower.replicate(&wire.ReplicaResult{Data: data}, now) })
+		n.p.log.editor.WithLog(func(now mem.Now, _ error) { n.p.follower.replicate(&peer.ReplicaResult{Data: data}, now) })
 		c.run(0)
 		c.must(n.p.dir.disk.Err())
 		c.want("interrupted", n.p.Interrupted(), noDescriptors)

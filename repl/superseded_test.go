@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // overwritten returns a cluster whose log has a=1 and b=1, and from offset 2 on a=2.
@@ -91,7 +92,7 @@ func (c *cluster) loseFirstSegment() {
 
 // copyFirstBatch is copyFromLeader, but leaves node 2 isolated with one batch.
 func (c *cluster) copyFirstBatch() {
-	c.tamper = func(resp *wire.ReplicaFetchResponse) {
+	c.tamper = func(resp *peer.ReplicaFetchResponse) {
 		for i := range resp.Results {
 			if r := &resp.Results[i]; len(r.Data) > 0 {
 				r.Data = r.Data[:wire.Batch(r.Data).Len()]

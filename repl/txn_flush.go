@@ -47,7 +47,7 @@ func (t *txnFlushes) set(producer wire.ProducerID, defers bool) {
 	t.producers[producer] = defers
 }
 
-// deferFrom returns the value for wire.ReplicaResult.
+// deferFrom returns the value for peer.ReplicaResult.
 func (l *leader) deferFrom() wire.Offset {
 	if l.writer.txns.end == 0 {
 		return 0

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // newTxnCluster has one plain record, and flushes nothing by age.
@@ -215,7 +216,7 @@ func TestFollowerFlushesDeferredBatchesWhenMoreArrive(t *testing.T) {
 	c.writeTxn(1, 0, Write{DeferFlush: true})
 	c.isolate(3)
 	c.write(1, acksOne, 1)
-	c.apply(3, wire.ReplicaResult{Data: c.read(1, 2, 3), DeferFrom: 2})
+	c.apply(3, peer.ReplicaResult{Data: c.read(1, 2, 3), DeferFrom: 2})
 	c.wantFlushed("[0 0 3]")
 }
 

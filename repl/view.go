@@ -32,7 +32,7 @@ type View struct {
 	contested    bool        // see leader.contested
 	incomplete   bool        // see repair.Repairer.Incomplete
 	rewriteEpoch wire.Epoch  // the newest that gave up committed records; 0: none
-	deferFrom    wire.Offset // see wire.ReplicaResult
+	deferFrom    wire.Offset // see peer.ReplicaResult
 	flushAwaited wire.Offset // see txnFlushes.awaited
 }
 

@@ -139,22 +139,6 @@ type ReplicaStatus struct {
 	Copied        int64 // bytes already there
 }
 
-// NodeStatusRequest asks a peer about some of its replicas or, if it names none,
-// about itself.
-//
-//wire:api 47 memory=4
-type NodeStatusRequest struct {
-	Partitions []PartitionID
-}
-
-// NodeStatusResponse has what only that broker knows.
-type NodeStatusResponse struct {
-	Replicas []ReplicaStatus // parallel to the request's partitions
-	Dirs     []DirDescription
-	Offline  int32 // partitions that it leads but cannot serve
-	Warnings []string
-}
-
 // A TopicAction says what an AlterTopicRequest does.
 type TopicAction uint8
 

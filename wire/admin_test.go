@@ -28,8 +28,6 @@ func adminMessages() []Message {
 		&BackupResponse{"{}"},
 		&ManageRequest{"settings", "{}"},
 		&ManageResponse{"{}"},
-		&NodeStatusRequest{[]PartitionID{id}},
-		&NodeStatusResponse{replicas, dirs, 1, []string{"plaintext"}},
 	}
 }
 

@@ -17,8 +17,8 @@ type Version uint16
 type apiRow struct {
 	name              string
 	min, max          Version
-	request, response func() Message
-	memory            int // heap a decoded request takes at most, per byte of its body
+	request, response func() Message // nil for the APIs of package peer
+	memory            int            // heap a decoded request takes at most, per byte of its body
 }
 
 func fresh[T any, P interface {
@@ -27,19 +27,6 @@ func fresh[T any, P interface {
 }]() Message {
 	return P(new(T))
 }
-
-// An opaqueMessage stands for a message whose type is in package internal/api/brokerapi.
-// It keeps the encoded body, which aliases the input.
-type opaqueMessage struct {
-	api  API
-	body []byte
-}
-
-func opaque(a API) func() Message { return func() Message { return &opaqueMessage{api: a} } }
-
-func (m *opaqueMessage) API() API                              { return m.api }
-func (m *opaqueMessage) AppendTo(dst []byte, _ Version) []byte { return append(dst, m.body...) }
-func (m *opaqueMessage) Decode(r *Reader, _ Version)           { m.body = r.Raw(r.Left()) }
 
 // Known reports whether this build speaks the API in any version.
 func (a API) Known() bool { return a > 0 && int(a) < len(apis) }
@@ -63,11 +50,13 @@ func (a API) String() string {
 	return fmt.Sprintf("API %d", uint16(a))
 }
 
-// NewRequest returns an empty request of the API, which must be known. If this package has no
-// type for it, the message only holds its bytes.
+// IsPeer reports whether only brokers send the API, which must be known. Package peer has its messages.
+func (a API) IsPeer() bool { return apis[a].request == nil }
+
+// NewRequest returns an empty request of a known API of clients. See also peer.NewRequest.
 func (a API) NewRequest() Message { return apis[a].request() }
 
-// NewResponse returns an empty response of the API, which must be known.
+// NewResponse returns an empty response of a known API of clients. See also peer.NewResponse.
 func (a API) NewResponse() Message { return apis[a].response() }
 
 // RequestMemory returns the bytes that a request of the API with a body of

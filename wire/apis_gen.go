@@ -4,181 +4,175 @@ package wire
 
 // The APIs. 0 is none, so that a frame of zeros asks for nothing.
 const (
-	APIHello            API = 1
-	APIMetadata         API = 2
-	APIProduce          API = 3
-	APIFetch            API = 4
-	APIListOffsets      API = 5
-	APIInitProducer     API = 6
-	APICreateTopic      API = 7
-	APIDeleteTopic      API = 8
-	APIDescribeTopics   API = 9
-	APITrim             API = 10
-	APIRecovery         API = 11
-	APIIntroduce        API = 12
-	APIRaft             API = 13
-	APICommand          API = 14
-	APIBrokerHeartbeat  API = 15
-	APIPullMetadata     API = 16
-	APIDescribeReplicas API = 17
-	APIFindCoordinator  API = 18
-	APIJoinGroup        API = 19
-	APISyncGroup        API = 20
-	APIGroupHeartbeat   API = 21
-	APILeaveGroup       API = 22
-	APIOffsetCommit     API = 23
-	APIOffsetFetch      API = 24
-	APIListGroups       API = 25
-	APIDescribeGroup    API = 26
-	APIDeleteGroup      API = 27
-	APIPartitionLag     API = 28
-	APIReplicaFetch     API = 29
-	APIReplicaRead      API = 30
-	APIInitTxn          API = 31
-	APIEndTxn           API = 32
-	APITxnOffsetCommit  API = 33
-	APIListTxns         API = 34
-	APIAbortTxn         API = 35
-	APIJoinTxn          API = 36
-	APIWriteMarkers     API = 37
-	APIResolveTxn       API = 38
-	APISchedule         API = 39
-	APICancelDelay      API = 40
-	APIListDelays       API = 41
-	APIRelease          API = 42
-	APIDescribeCluster  API = 43
-	APIListPartitions   API = 44
-	APIAlterTopic       API = 45
-	APIAlterCluster     API = 46
-	APINodeStatus       API = 47
-	APICompact          API = 48
-	APIDescribeTier     API = 49
-	APIRestoreTopic     API = 50
-	APIAlterMirror      API = 51
-	APIDescribeMirrors  API = 52
-	APIMirrorFetch      API = 53
-	APIMirrorHold       API = 54
-	APIAuthenticate     API = 55
-	APIAlterUser        API = 56
-	APIListUsers        API = 57
-	APIAlterACLs        API = 58
-	APIListACLs         API = 59
-	APICheckACL         API = 60
-	APISetQuota         API = 61
-	APIListQuotas       API = 62
-	APIReadAudit        API = 63
-	APIEvents           API = 64
-	APIHealth           API = 65
-	APISkipDamage       API = 66
-	APIPrepareHandler   API = 67
-	APIPurge            API = 68
-	APIExportDelays     API = 69
-	APIImportDelays     API = 70
-	APISetClientQuotas  API = 71
-	APICheckMirror      API = 72
-	APIBackup           API = 73
-	APIManage           API = 74
-	APIMirrorCut        API = 75
+	APIHello           API = 1
+	APIMetadata        API = 2
+	APIProduce         API = 3
+	APIFetch           API = 4
+	APIListOffsets     API = 5
+	APIInitProducer    API = 6
+	APICreateTopic     API = 7
+	APIDeleteTopic     API = 8
+	APIDescribeTopics  API = 9
+	APITrim            API = 10
+	APIRecovery        API = 11
+	APIFindCoordinator API = 18
+	APIJoinGroup       API = 19
+	APISyncGroup       API = 20
+	APIGroupHeartbeat  API = 21
+	APILeaveGroup      API = 22
+	APIOffsetCommit    API = 23
+	APIOffsetFetch     API = 24
+	APIListGroups      API = 25
+	APIDescribeGroup   API = 26
+	APIDeleteGroup     API = 27
+	APIInitTxn         API = 31
+	APIEndTxn          API = 32
+	APITxnOffsetCommit API = 33
+	APIListTxns        API = 34
+	APIAbortTxn        API = 35
+	APISchedule        API = 39
+	APICancelDelay     API = 40
+	APIListDelays      API = 41
+	APIDescribeCluster API = 43
+	APIListPartitions  API = 44
+	APIAlterTopic      API = 45
+	APIAlterCluster    API = 46
+	APICompact         API = 48
+	APIDescribeTier    API = 49
+	APIRestoreTopic    API = 50
+	APIAlterMirror     API = 51
+	APIDescribeMirrors API = 52
+	APIMirrorFetch     API = 53
+	APIMirrorHold      API = 54
+	APIAuthenticate    API = 55
+	APIAlterUser       API = 56
+	APIListUsers       API = 57
+	APIAlterACLs       API = 58
+	APIListACLs        API = 59
+	APICheckACL        API = 60
+	APISetQuota        API = 61
+	APIListQuotas      API = 62
+	APIReadAudit       API = 63
+	APIEvents          API = 64
+	APIHealth          API = 65
+	APISkipDamage      API = 66
+	APIPrepareHandler  API = 67
+	APIPurge           API = 68
+	APIExportDelays    API = 69
+	APISetClientQuotas API = 71
+	APICheckMirror     API = 72
+	APIBackup          API = 73
+	APIManage          API = 74
+	APIMirrorCut       API = 75
+	APICancelKeys      API = 83
+	APIDescribeQueue   API = 85
+	APIQueueHeartbeat  API = 86
+	APIQueueFetch      API = 87
+	APIQueueAck        API = 88
+	APICheckBacklogs   API = 89
+	APIRecentBatches   API = 95
+	APILogins          API = 96
+	APIUserDelays      API = 97
 )
 
 var apis = [...]apiRow{
-	APIHello:            {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
-	APIMetadata:         {"Metadata", 0, 3, fresh[MetadataRequest], fresh[MetadataResponse], 40},
-	APIProduce:          {"Produce", 0, 1, fresh[ProduceRequest], fresh[ProduceResponse], 1},
-	APIFetch:            {"Fetch", 0, 3, fresh[FetchRequest], fresh[FetchResponse], 4},
-	APIListOffsets:      {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
-	APIInitProducer:     {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
-	APICreateTopic:      {"CreateTopic", 0, 1, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
-	APIDeleteTopic:      {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
-	APIDescribeTopics:   {"DescribeTopics", 0, 4, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
-	APITrim:             {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
-	APIRecovery:         {"Recovery", 0, 0, fresh[RecoveryRequest], fresh[RecoveryResponse], 1},
-	APIIntroduce:        {"Introduce", 0, 0, fresh[IntroduceRequest], fresh[IntroduceResponse], 1},
-	APIRaft:             {"Raft", 0, 1, fresh[RaftRequest], fresh[RaftResponse], 40},
-	APICommand:          {"Command", 0, 0, fresh[CommandRequest], fresh[CommandResponse], 1},
-	APIBrokerHeartbeat:  {"BrokerHeartbeat", 0, 3, fresh[BrokerHeartbeatRequest], fresh[BrokerHeartbeatResponse], 1},
-	APIPullMetadata:     {"PullMetadata", 0, 0, fresh[PullMetadataRequest], fresh[PullMetadataResponse], 1},
-	APIDescribeReplicas: {"DescribeReplicas", 0, 0, fresh[DescribeReplicasRequest], fresh[DescribeReplicasResponse], 4},
-	APIFindCoordinator:  {"FindCoordinator", 0, 0, fresh[FindCoordinatorRequest], fresh[FindCoordinatorResponse], 1},
-	APIJoinGroup:        {"JoinGroup", 0, 0, fresh[JoinGroupRequest], fresh[JoinGroupResponse], 40},
-	APISyncGroup:        {"SyncGroup", 0, 0, fresh[SyncGroupRequest], fresh[SyncGroupResponse], 2},
-	APIGroupHeartbeat:   {"GroupHeartbeat", 0, 0, fresh[GroupHeartbeatRequest], fresh[GroupHeartbeatResponse], 2},
-	APILeaveGroup:       {"LeaveGroup", 0, 0, fresh[LeaveGroupRequest], fresh[LeaveGroupResponse], 2},
-	APIOffsetCommit:     {"OffsetCommit", 0, 0, fresh[OffsetCommitRequest], fresh[OffsetCommitResponse], 8},
-	APIOffsetFetch:      {"OffsetFetch", 0, 0, fresh[OffsetFetchRequest], fresh[OffsetFetchResponse], 4},
-	APIListGroups:       {"ListGroups", 0, 0, fresh[ListGroupsRequest], fresh[ListGroupsResponse], 1},
-	APIDescribeGroup:    {"DescribeGroup", 0, 1, fresh[DescribeGroupRequest], fresh[DescribeGroupResponse], 2},
-	APIDeleteGroup:      {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
-	APIPartitionLag:     {"PartitionLag", 0, 0, fresh[PartitionLagRequest], fresh[PartitionLagResponse], 8},
-	APIReplicaFetch:     {"ReplicaFetch", 0, 4, fresh[ReplicaFetchRequest], fresh[ReplicaFetchResponse], 4},
-	APIReplicaRead:      {"ReplicaRead", 0, 2, fresh[ReplicaReadRequest], fresh[ReplicaReadResponse], 1},
-	APIInitTxn:          {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},
-	APIEndTxn:           {"EndTxn", 0, 0, fresh[EndTxnRequest], fresh[EndTxnResponse], 2},
-	APITxnOffsetCommit:  {"TxnOffsetCommit", 0, 0, fresh[TxnOffsetCommitRequest], fresh[TxnOffsetCommitResponse], 8},
-	APIListTxns:         {"ListTxns", 0, 0, fresh[ListTxnsRequest], fresh[ListTxnsResponse], 2},
-	APIAbortTxn:         {"AbortTxn", 0, 0, fresh[AbortTxnRequest], fresh[AbortTxnResponse], 2},
-	APIJoinTxn:          {"JoinTxn", 0, 3, fresh[JoinTxnRequest], fresh[JoinTxnResponse], 2},
-	APIWriteMarkers:     {"WriteMarkers", 0, 0, fresh[WriteMarkersRequest], fresh[WriteMarkersResponse], 4},
-	APIResolveTxn:       {"ResolveTxn", 0, 0, fresh[ResolveTxnRequest], fresh[ResolveTxnResponse], 1},
-	APISchedule:         {"Schedule", 0, 0, fresh[ScheduleRequest], fresh[ScheduleResponse], 4},
-	APICancelDelay:      {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
-	APIListDelays:       {"ListDelays", 0, 1, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 4},
-	APIRelease:          {"Release", 0, 1, fresh[ReleaseRequest], fresh[ReleaseResponse], 1},
-	APIDescribeCluster:  {"DescribeCluster", 0, 2, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
-	APIListPartitions:   {"ListPartitions", 0, 1, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
-	APIAlterTopic:       {"AlterTopic", 0, 1, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
-	APIAlterCluster:     {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
-	APINodeStatus:       {"NodeStatus", 0, 0, fresh[NodeStatusRequest], fresh[NodeStatusResponse], 4},
-	APICompact:          {"Compact", 0, 0, fresh[CompactRequest], fresh[CompactResponse], 1},
-	APIDescribeTier:     {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
-	APIRestoreTopic:     {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
-	APIAlterMirror:      {"AlterMirror", 0, 1, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
-	APIDescribeMirrors:  {"DescribeMirrors", 0, 2, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
-	APIMirrorFetch:      {"MirrorFetch", 0, 2, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
-	APIMirrorHold:       {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
-	APIAuthenticate:     {"Authenticate", 0, 1, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
-	APIAlterUser:        {"AlterUser", 0, 1, fresh[AlterUserRequest], fresh[AlterUserResponse], 40},
-	APIListUsers:        {"ListUsers", 0, 1, fresh[ListUsersRequest], fresh[ListUsersResponse], 4},
-	APIAlterACLs:        {"AlterACLs", 0, 0, fresh[AlterACLsRequest], fresh[AlterACLsResponse], 40},
-	APIListACLs:         {"ListACLs", 0, 0, fresh[ListACLsRequest], fresh[ListACLsResponse], 4},
-	APICheckACL:         {"CheckACL", 0, 0, fresh[CheckACLRequest], fresh[CheckACLResponse], 4},
-	APISetQuota:         {"SetQuota", 0, 1, fresh[SetQuotaRequest], fresh[SetQuotaResponse], 4},
-	APIListQuotas:       {"ListQuotas", 0, 2, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
-	APIReadAudit:        {"ReadAudit", 0, 0, fresh[ReadAuditRequest], fresh[ReadAuditResponse], 4},
-	APIEvents:           {"Events", 0, 0, fresh[EventsRequest], fresh[EventsResponse], 4},
-	APIHealth:           {"Health", 0, 0, fresh[HealthRequest], fresh[HealthResponse], 1},
-	APISkipDamage:       {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
-	APIPrepareHandler:   {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
-	APIPurge:            {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
-	APIExportDelays:     {"ExportDelays", 0, 2, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
-	APIImportDelays:     {"ImportDelays", 0, 1, fresh[ImportDelaysRequest], fresh[ImportDelaysResponse], 8},
-	APISetClientQuotas:  {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
-	APICheckMirror:      {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
-	APIBackup:           {"Backup", 0, 0, fresh[BackupRequest], fresh[BackupResponse], 4},
-	APIManage:           {"Manage", 0, 0, fresh[ManageRequest], fresh[ManageResponse], 4},
-	APIMirrorCut:        {"MirrorCut", 0, 0, fresh[MirrorCutRequest], fresh[MirrorCutResponse], 2},
-	76:                  {"LoadShares", 0, 0, opaque(76), opaque(76), 4},
-	77:                  {"SaveShares", 0, 1, opaque(77), opaque(77), 4},
-	78:                  {"ResumeShares", 0, 0, opaque(78), opaque(78), 4},
-	79:                  {"Backlog", 0, 0, opaque(79), opaque(79), 8},
-	80:                  {"Sizes", 0, 0, opaque(80), opaque(80), 2},
-	81:                  {"FinalPartitions", 0, 0, opaque(81), opaque(81), 2},
-	82:                  {"Changes", 0, 0, opaque(82), opaque(82), 1},
-	83:                  {"CancelKeys", 0, 1, opaque(83), opaque(83), 40},
-	84:                  {"CancelInShard", 0, 1, opaque(84), opaque(84), 40},
-	85:                  {"DescribeQueue", 0, 0, opaque(85), opaque(85), 2},
-	86:                  {"QueueHeartbeat", 0, 0, opaque(86), opaque(86), 40},
-	87:                  {"QueueFetch", 0, 0, opaque(87), opaque(87), 4},
-	88:                  {"QueueAck", 0, 0, opaque(88), opaque(88), 40},
-	89:                  {"CheckBacklogs", 0, 0, opaque(89), opaque(89), 40},
-	90:                  {"FlushTxn", 0, 0, opaque(90), opaque(90), 4},
-	91:                  {"CopyAudit", 0, 0, opaque(91), opaque(91), 40},
-	92:                  {"FindAudit", 0, 0, opaque(92), opaque(92), 1},
-	93:                  {"ResendAudit", 0, 0, opaque(93), opaque(93), 40},
-	94:                  {"AwaitDelays", 0, 0, opaque(94), opaque(94), 4},
-	95:                  {"RecentBatches", 0, 0, opaque(95), opaque(95), 40},
-	96:                  {"Logins", 0, 0, opaque(96), opaque(96), 40},
-	97:                  {"UserDelays", 0, 0, opaque(97), opaque(97), 40},
-	98:                  {"SlowestReaders", 0, 0, opaque(98), opaque(98), 2},
-	99:                  {"GiveWay", 0, 0, opaque(99), opaque(99), 2},
+	APIHello:           {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
+	APIMetadata:        {"Metadata", 0, 3, fresh[MetadataRequest], fresh[MetadataResponse], 40},
+	APIProduce:         {"Produce", 0, 1, fresh[ProduceRequest], fresh[ProduceResponse], 1},
+	APIFetch:           {"Fetch", 0, 3, fresh[FetchRequest], fresh[FetchResponse], 4},
+	APIListOffsets:     {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
+	APIInitProducer:    {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},
+	APICreateTopic:     {"CreateTopic", 0, 1, fresh[CreateTopicRequest], fresh[CreateTopicResponse], 40},
+	APIDeleteTopic:     {"DeleteTopic", 0, 0, fresh[DeleteTopicRequest], fresh[DeleteTopicResponse], 1},
+	APIDescribeTopics:  {"DescribeTopics", 0, 4, fresh[DescribeTopicsRequest], fresh[DescribeTopicsResponse], 40},
+	APITrim:            {"Trim", 0, 0, fresh[TrimRequest], fresh[TrimResponse], 1},
+	APIRecovery:        {"Recovery", 0, 0, fresh[RecoveryRequest], fresh[RecoveryResponse], 1},
+	12:                 {"Introduce", 0, 0, nil, nil, 1},
+	13:                 {"Raft", 0, 1, nil, nil, 40},
+	14:                 {"Command", 0, 0, nil, nil, 1},
+	15:                 {"BrokerHeartbeat", 0, 3, nil, nil, 1},
+	16:                 {"PullMetadata", 0, 0, nil, nil, 1},
+	17:                 {"DescribeReplicas", 0, 0, nil, nil, 4},
+	APIFindCoordinator: {"FindCoordinator", 0, 0, fresh[FindCoordinatorRequest], fresh[FindCoordinatorResponse], 1},
+	APIJoinGroup:       {"JoinGroup", 0, 0, fresh[JoinGroupRequest], fresh[JoinGroupResponse], 40},
+	APISyncGroup:       {"SyncGroup", 0, 0, fresh[SyncGroupRequest], fresh[SyncGroupResponse], 2},
+	APIGroupHeartbeat:  {"GroupHeartbeat", 0, 0, fresh[GroupHeartbeatRequest], fresh[GroupHeartbeatResponse], 2},
+	APILeaveGroup:      {"LeaveGroup", 0, 0, fresh[LeaveGroupRequest], fresh[LeaveGroupResponse], 2},
+	APIOffsetCommit:    {"OffsetCommit", 0, 0, fresh[OffsetCommitRequest], fresh[OffsetCommitResponse], 8},
+	APIOffsetFetch:     {"OffsetFetch", 0, 0, fresh[OffsetFetchRequest], fresh[OffsetFetchResponse], 4},
+	APIListGroups:      {"ListGroups", 0, 0, fresh[ListGroupsRequest], fresh[ListGroupsResponse], 1},
+	APIDescribeGroup:   {"DescribeGroup", 0, 1, fresh[DescribeGroupRequest], fresh[DescribeGroupResponse], 2},
+	APIDeleteGroup:     {"DeleteGroup", 0, 0, fresh[DeleteGroupRequest], fresh[DeleteGroupResponse], 4},
+	28:                 {"PartitionLag", 0, 0, nil, nil, 8},
+	29:                 {"ReplicaFetch", 0, 4, nil, nil, 4},
+	30:                 {"ReplicaRead", 0, 2, nil, nil, 1},
+	APIInitTxn:         {"InitTxn", 0, 0, fresh[InitTxnRequest], fresh[InitTxnResponse], 2},
+	APIEndTxn:          {"EndTxn", 0, 0, fresh[EndTxnRequest], fresh[EndTxnResponse], 2},
+	APITxnOffsetCommit: {"TxnOffsetCommit", 0, 0, fresh[TxnOffsetCommitRequest], fresh[TxnOffsetCommitResponse], 8},
+	APIListTxns:        {"ListTxns", 0, 0, fresh[ListTxnsRequest], fresh[ListTxnsResponse], 2},
+	APIAbortTxn:        {"AbortTxn", 0, 0, fresh[AbortTxnRequest], fresh[AbortTxnResponse], 2},
+	36:                 {"JoinTxn", 0, 3, nil, nil, 2},
+	37:                 {"WriteMarkers", 0, 0, nil, nil, 4},
+	38:                 {"ResolveTxn", 0, 0, nil, nil, 1},
+	APISchedule:        {"Schedule", 0, 0, fresh[ScheduleRequest], fresh[ScheduleResponse], 4},
+	APICancelDelay:     {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
+	APIListDelays:      {"ListDelays", 0, 1, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 4},
+	42:                 {"Release", 0, 1, nil, nil, 1},
+	APIDescribeCluster: {"DescribeCluster", 0, 2, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
+	APIListPartitions:  {"ListPartitions", 0, 1, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},
+	APIAlterTopic:      {"AlterTopic", 0, 1, fresh[AlterTopicRequest], fresh[AlterTopicResponse], 40},
+	APIAlterCluster:    {"AlterCluster", 0, 0, fresh[AlterClusterRequest], fresh[AlterClusterResponse], 8},
+	47:                 {"NodeStatus", 0, 0, nil, nil, 4},
+	APICompact:         {"Compact", 0, 0, fresh[CompactRequest], fresh[CompactResponse], 1},
+	APIDescribeTier:    {"DescribeTier", 0, 0, fresh[DescribeTierRequest], fresh[DescribeTierResponse], 2},
+	APIRestoreTopic:    {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
+	APIAlterMirror:     {"AlterMirror", 0, 1, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
+	APIDescribeMirrors: {"DescribeMirrors", 0, 2, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
+	APIMirrorFetch:     {"MirrorFetch", 0, 2, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
+	APIMirrorHold:      {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
+	APIAuthenticate:    {"Authenticate", 0, 1, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
+	APIAlterUser:       {"AlterUser", 0, 1, fresh[AlterUserRequest], fresh[AlterUserResponse], 40},
+	APIListUsers:       {"ListUsers", 0, 1, fresh[ListUsersRequest], fresh[ListUsersResponse], 4},
+	APIAlterACLs:       {"AlterACLs", 0, 0, fresh[AlterACLsRequest], fresh[AlterACLsResponse], 40},
+	APIListACLs:        {"ListACLs", 0, 0, fresh[ListACLsRequest], fresh[ListACLsResponse], 4},
+	APICheckACL:        {"CheckACL", 0, 0, fresh[CheckACLRequest], fresh[CheckACLResponse], 4},
+	APISetQuota:        {"SetQuota", 0, 1, fresh[SetQuotaRequest], fresh[SetQuotaResponse], 4},
+	APIListQuotas:      {"ListQuotas", 0, 2, fresh[ListQuotasRequest], fresh[ListQuotasResponse], 4},
+	APIReadAudit:       {"ReadAudit", 0, 0, fresh[ReadAuditRequest], fresh[ReadAuditResponse], 4},
+	APIEvents:          {"Events", 0, 0, fresh[EventsRequest], fresh[EventsResponse], 4},
+	APIHealth:          {"Health", 0, 0, fresh[HealthRequest], fresh[HealthResponse], 1},
+	APISkipDamage:      {"SkipDamage", 0, 0, fresh[SkipDamageRequest], fresh[SkipDamageResponse], 1},
+	APIPrepareHandler:  {"PrepareHandler", 0, 0, fresh[PrepareHandlerRequest], fresh[PrepareHandlerResponse], 2},
+	APIPurge:           {"Purge", 0, 0, fresh[PurgeRequest], fresh[PurgeResponse], 1},
+	APIExportDelays:    {"ExportDelays", 0, 2, fresh[ExportDelaysRequest], fresh[ExportDelaysResponse], 8},
+	70:                 {"ImportDelays", 0, 1, nil, nil, 8},
+	APISetClientQuotas: {"SetClientQuotas", 0, 0, fresh[SetClientQuotasRequest], fresh[SetClientQuotasResponse], 40},
+	APICheckMirror:     {"CheckMirror", 0, 0, fresh[CheckMirrorRequest], fresh[CheckMirrorResponse], 40},
+	APIBackup:          {"Backup", 0, 0, fresh[BackupRequest], fresh[BackupResponse], 4},
+	APIManage:          {"Manage", 0, 0, fresh[ManageRequest], fresh[ManageResponse], 4},
+	APIMirrorCut:       {"MirrorCut", 0, 0, fresh[MirrorCutRequest], fresh[MirrorCutResponse], 2},
+	76:                 {"LoadShares", 0, 0, nil, nil, 4},
+	77:                 {"SaveShares", 0, 1, nil, nil, 4},
+	78:                 {"ResumeShares", 0, 0, nil, nil, 4},
+	79:                 {"Backlog", 0, 0, nil, nil, 8},
+	80:                 {"Sizes", 0, 0, nil, nil, 2},
+	81:                 {"FinalPartitions", 0, 0, nil, nil, 2},
+	82:                 {"Changes", 0, 0, nil, nil, 1},
+	APICancelKeys:      {"CancelKeys", 0, 1, fresh[CancelKeysRequest], fresh[CancelKeysResponse], 40},
+	84:                 {"CancelInShard", 0, 1, nil, nil, 40},
+	APIDescribeQueue:   {"DescribeQueue", 0, 0, fresh[DescribeQueueRequest], fresh[DescribeQueueResponse], 2},
+	APIQueueHeartbeat:  {"QueueHeartbeat", 0, 0, fresh[QueueHeartbeatRequest], fresh[QueueHeartbeatResponse], 40},
+	APIQueueFetch:      {"QueueFetch", 0, 0, fresh[QueueFetchRequest], fresh[QueueFetchResponse], 4},
+	APIQueueAck:        {"QueueAck", 0, 0, fresh[QueueAckRequest], fresh[QueueAckResponse], 40},
+	APICheckBacklogs:   {"CheckBacklogs", 0, 0, fresh[CheckBacklogsRequest], fresh[CheckBacklogsResponse], 40},
+	90:                 {"FlushTxn", 0, 0, nil, nil, 4},
+	91:                 {"CopyAudit", 0, 0, nil, nil, 40},
+	92:                 {"FindAudit", 0, 0, nil, nil, 1},
+	93:                 {"ResendAudit", 0, 0, nil, nil, 40},
+	94:                 {"AwaitDelays", 0, 0, nil, nil, 4},
+	APIRecentBatches:   {"RecentBatches", 0, 0, fresh[RecentBatchesRequest], fresh[RecentBatchesResponse], 40},
+	APILogins:          {"Logins", 0, 0, fresh[LoginsRequest], fresh[LoginsResponse], 40},
+	APIUserDelays:      {"UserDelays", 0, 0, fresh[UserDelaysRequest], fresh[UserDelaysResponse], 40},
+	98:                 {"SlowestReaders", 0, 0, nil, nil, 2},
+	99:                 {"GiveWay", 0, 0, nil, nil, 2},
 }

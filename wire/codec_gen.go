@@ -778,358 +778,6 @@ func (m *RecoveryResponse) Decode(r *Reader, v Version) {
 	m.Lines = ReadStrings(r, m.Lines)
 }
 
-// API implements Message.
-func (*IntroduceRequest) API() API { return APIIntroduce }
-
-// AppendTo implements Message.
-func (m *IntroduceRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.Node)
-	dst = append(dst, m.Incarnation[:]...)
-	return dst
-}
-
-// Decode implements Message.
-func (m *IntroduceRequest) Decode(r *Reader, v Version) {
-	m.Node = NodeID(r.I32())
-	m.Incarnation = r.UUID()
-}
-
-// API implements Message.
-func (*IntroduceResponse) API() API { return APIIntroduce }
-
-// AppendTo implements Message.
-func (m *IntroduceResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = append(dst, m.Incarnation[:]...)
-	dst = AppendBool(dst, m.Fresh)
-	return dst
-}
-
-// Decode implements Message.
-func (m *IntroduceResponse) Decode(r *Reader, v Version) {
-	m.Incarnation = r.UUID()
-	m.Fresh = r.Bool()
-}
-
-// API implements Message.
-func (*RaftRequest) API() API { return APIRaft }
-
-// AppendTo implements Message.
-func (m *RaftRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendBool(dst, m.Answer)
-	dst = AppendCount(dst, len(m.Messages))
-	for j := range m.Messages {
-		dst = AppendBytes(dst, m.Messages[j])
-	}
-	if v >= 1 {
-		dst = AppendString(dst, m.ReplyTo)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *RaftRequest) Decode(r *Reader, v Version) {
-	m.Answer = r.Bool()
-	m.Messages = Resize(m.Messages, r.Count(1))
-	for j := range m.Messages {
-		m.Messages[j] = r.Bytes()
-	}
-	m.ReplyTo = ""
-	if v >= 1 {
-		m.ReplyTo = r.String()
-	}
-}
-
-// API implements Message.
-func (*RaftResponse) API() API { return APIRaft }
-
-// AppendTo implements Message.
-func (m *RaftResponse) AppendTo(dst []byte, v Version) []byte {
-	return dst
-}
-
-// Decode implements Message.
-func (m *RaftResponse) Decode(r *Reader, v Version) {
-}
-
-// API implements Message.
-func (*CommandRequest) API() API { return APICommand }
-
-// AppendTo implements Message.
-func (m *CommandRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendBytes(dst, m.Command)
-	return dst
-}
-
-// Decode implements Message.
-func (m *CommandRequest) Decode(r *Reader, v Version) {
-	m.Command = r.Bytes()
-}
-
-// API implements Message.
-func (*CommandResponse) API() API { return APICommand }
-
-// AppendTo implements Message.
-func (m *CommandResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = Append64(dst, m.Offset)
-	dst = Append64(dst, m.Topic)
-	dst = Append64(dst, m.First)
-	dst = Append64(dst, m.Count)
-	return dst
-}
-
-// Decode implements Message.
-func (m *CommandResponse) Decode(r *Reader, v Version) {
-	m.Offset = Offset(r.I64())
-	m.Topic = TopicID(r.U64())
-	m.First = ProducerID(r.I64())
-	m.Count = r.I64()
-}
-
-// API implements Message.
-func (*BrokerHeartbeatRequest) API() API { return APIBrokerHeartbeat }
-
-// AppendTo implements Message.
-func (m *BrokerHeartbeatRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.WaitMillis)
-	if v >= 3 {
-		dst = AppendBool(dst, m.Delays)
-		dst = Append32(dst, m.Padding)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *BrokerHeartbeatRequest) Decode(r *Reader, v Version) {
-	m.WaitMillis = r.U32()
-	m.Delays = false
-	m.Padding = 0
-	if v >= 3 {
-		m.Delays = r.Bool()
-		m.Padding = r.U32()
-	}
-}
-
-// API implements Message.
-func (*BrokerHeartbeatResponse) API() API { return APIBrokerHeartbeat }
-
-// AppendTo implements Message.
-func (m *BrokerHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = append(dst, m.Incarnation[:]...)
-	dst = Append64(dst, m.Applied)
-	dst = Append16(dst, m.MaxLevel)
-	dst = AppendCount(dst, len(m.Silent))
-	for j := range m.Silent {
-		dst = Append32(dst, m.Silent[j])
-	}
-	dst = AppendSlice(dst, m.Dirs, (*DirReport).append)
-	if v >= 1 {
-		dst = AppendCount(dst, len(m.NoReplicaPort))
-		for j := range m.NoReplicaPort {
-			dst = Append32(dst, m.NoReplicaPort[j])
-		}
-		dst = AppendCount(dst, len(m.NoClientPort))
-		for j := range m.NoClientPort {
-			dst = Append32(dst, m.NoClientPort[j])
-		}
-		dst = AppendCount(dst, len(m.Unwritable))
-		for j := range m.Unwritable {
-			dst = append(dst, m.Unwritable[j][:]...)
-		}
-	}
-	if v >= 2 {
-		dst = m.Clock.append(dst)
-	}
-	if v >= 3 {
-		dst = Append32(dst, m.HeldMicros)
-		dst = Append32(dst, m.DiskWaitMicros)
-		dst = AppendSlice(dst, m.Stalls, (*DirStall).append)
-		dst = m.Delays.append(dst)
-		dst = AppendBytes(dst, m.Padding)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *BrokerHeartbeatResponse) Decode(r *Reader, v Version) {
-	m.Incarnation = r.UUID()
-	m.Applied = Offset(r.I64())
-	m.MaxLevel = r.U16()
-	m.Silent = Resize(m.Silent, r.ArrayLen(4))
-	for j := range m.Silent {
-		m.Silent[j] = NodeID(r.I32())
-	}
-	m.Dirs = ReadSlice(r, m.Dirs, (*DirReport).least, (*DirReport).decode)
-	m.NoReplicaPort = nil
-	m.NoClientPort = nil
-	m.Unwritable = nil
-	if v >= 1 {
-		m.NoReplicaPort = Resize(m.NoReplicaPort, r.ArrayLen(4))
-		for j := range m.NoReplicaPort {
-			m.NoReplicaPort[j] = NodeID(r.I32())
-		}
-		m.NoClientPort = Resize(m.NoClientPort, r.ArrayLen(4))
-		for j := range m.NoClientPort {
-			m.NoClientPort[j] = NodeID(r.I32())
-		}
-		m.Unwritable = Resize(m.Unwritable, r.Count(16))
-		for j := range m.Unwritable {
-			m.Unwritable[j] = r.UUID()
-		}
-	}
-	m.Clock = ClockReading{}
-	if v >= 2 {
-		m.Clock.decode(r)
-	}
-	m.HeldMicros = 0
-	m.DiskWaitMicros = 0
-	m.Stalls = nil
-	m.Delays = DelayReport{}
-	m.Padding = nil
-	if v >= 3 {
-		m.HeldMicros = r.U32()
-		m.DiskWaitMicros = r.U32()
-		m.Stalls = ReadSlice(r, m.Stalls, (*DirStall).least, (*DirStall).decode)
-		m.Delays.decode(r)
-		m.Padding = r.Bytes()
-	}
-}
-
-func (*DirReport) least() int { return 32 }
-
-func (m *DirReport) append(dst []byte) []byte {
-	dst = append(dst, m.ID[:]...)
-	dst = Append64(dst, m.Total)
-	dst = Append64(dst, m.Free)
-	return dst
-}
-
-func (m *DirReport) decode(r *Reader) {
-	m.ID = r.UUID()
-	m.Total = r.I64()
-	m.Free = r.I64()
-}
-
-func (m *ClockReading) append(dst []byte) []byte {
-	dst = Append64(dst, m.Machine)
-	dst = Append64(dst, m.Time)
-	dst = AppendBool(dst, m.Settled)
-	dst = appendGaps(dst, m.Gaps)
-	return dst
-}
-
-func (m *ClockReading) decode(r *Reader) {
-	m.Machine = r.I64()
-	m.Time = r.I64()
-	m.Settled = r.Bool()
-	m.Gaps = readGaps(r)
-}
-
-func (*DirStall) least() int { return 20 }
-
-func (m *DirStall) append(dst []byte) []byte {
-	dst = append(dst, m.ID[:]...)
-	dst = Append32(dst, m.Micros)
-	return dst
-}
-
-func (m *DirStall) decode(r *Reader) {
-	m.ID = r.UUID()
-	m.Micros = r.U32()
-}
-
-func (m *DelayReport) append(dst []byte) []byte {
-	dst = m.Pause.append(dst)
-	dst = m.Flush.append(dst)
-	dst = m.Busy.append(dst)
-	dst = Append64(dst, m.Sent)
-	dst = Append64(dst, m.Received)
-	dst = Append64(dst, m.Bandwidth)
-	dst = AppendSlice(dst, m.Peers, (*PeerDelay).append)
-	return dst
-}
-
-func (m *DelayReport) decode(r *Reader) {
-	m.Pause.decode(r)
-	m.Flush.decode(r)
-	m.Busy.decode(r)
-	m.Sent = r.I64()
-	m.Received = r.I64()
-	m.Bandwidth = r.I64()
-	m.Peers = ReadSlice(r, m.Peers, (*PeerDelay).least, (*PeerDelay).decode)
-}
-
-func (m *Delay) append(dst []byte) []byte {
-	dst = Append32(dst, m.SteadyMicros)
-	dst = Append32(dst, m.PeakMicros)
-	return dst
-}
-
-func (m *Delay) decode(r *Reader) {
-	m.SteadyMicros = r.U32()
-	m.PeakMicros = r.U32()
-}
-
-func (*PeerDelay) least() int { return 24 }
-
-func (m *PeerDelay) append(dst []byte) []byte {
-	dst = Append32(dst, m.Node)
-	dst = Append32(dst, m.DistanceMicros)
-	dst = m.RoundTrip.append(dst)
-	dst = m.Copy.append(dst)
-	return dst
-}
-
-func (m *PeerDelay) decode(r *Reader) {
-	m.Node = NodeID(r.I32())
-	m.DistanceMicros = r.U32()
-	m.RoundTrip.decode(r)
-	m.Copy.decode(r)
-}
-
-// API implements Message.
-func (*PullMetadataRequest) API() API { return APIPullMetadata }
-
-// AppendTo implements Message.
-func (m *PullMetadataRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendBytes(dst, m.Body)
-	return dst
-}
-
-// Decode implements Message.
-func (m *PullMetadataRequest) Decode(r *Reader, v Version) {
-	m.Body = r.Bytes()
-}
-
-// API implements Message.
-func (*PullMetadataResponse) API() API { return APIPullMetadata }
-
-// AppendTo implements Message.
-func (m *PullMetadataResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendBytes(dst, m.Body)
-	return dst
-}
-
-// Decode implements Message.
-func (m *PullMetadataResponse) Decode(r *Reader, v Version) {
-	m.Body = r.Bytes()
-}
-
-// API implements Message.
-func (*DescribeReplicasRequest) API() API { return APIDescribeReplicas }
-
-// AppendTo implements Message.
-func (m *DescribeReplicasRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append64(dst, m.Index)
-	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *DescribeReplicasRequest) Decode(r *Reader, v Version) {
-	m.Index = Offset(r.I64())
-	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
-}
-
 func (*PartitionID) least() int { return 12 }
 
 func (m *PartitionID) append(dst []byte) []byte {
@@ -1141,20 +789,6 @@ func (m *PartitionID) append(dst []byte) []byte {
 func (m *PartitionID) decode(r *Reader) {
 	m.Topic = TopicID(r.U64())
 	m.Partition = r.I32()
-}
-
-// API implements Message.
-func (*DescribeReplicasResponse) API() API { return APIDescribeReplicas }
-
-// AppendTo implements Message.
-func (m *DescribeReplicasResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Replicas, (*PartitionDescription).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *DescribeReplicasResponse) Decode(r *Reader, v Version) {
-	m.Replicas = ReadSlice(r, m.Replicas, (*PartitionDescription).least, (*PartitionDescription).decode)
 }
 
 // API implements Message.
@@ -1643,8 +1277,6 @@ func (m *GroupPartition) decode(r *Reader) {
 	m.PartitionLag.decode(r)
 }
 
-func (*PartitionLag) least() int { return 50 }
-
 func (m *PartitionLag) append(dst []byte) []byte {
 	dst = Append16(dst, m.Code)
 	dst = Append64(dst, m.Start)
@@ -1742,237 +1374,6 @@ func (m *DeleteGroupResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *DeleteGroupResponse) Decode(r *Reader, v Version) {
-}
-
-// API implements Message.
-func (*PartitionLagRequest) API() API { return APIPartitionLag }
-
-// AppendTo implements Message.
-func (m *PartitionLagRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Offsets, (*GroupOffset).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *PartitionLagRequest) Decode(r *Reader, v Version) {
-	m.Offsets = ReadSlice(r, m.Offsets, (*GroupOffset).least, (*GroupOffset).decode)
-}
-
-// API implements Message.
-func (*PartitionLagResponse) API() API { return APIPartitionLag }
-
-// AppendTo implements Message.
-func (m *PartitionLagResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Partitions, (*PartitionLag).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *PartitionLagResponse) Decode(r *Reader, v Version) {
-	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionLag).least, (*PartitionLag).decode)
-}
-
-// API implements Message.
-func (*ReplicaFetchRequest) API() API { return APIReplicaFetch }
-
-// AppendTo implements Message.
-func (m *ReplicaFetchRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.Replica)
-	dst = Append64(dst, m.BrokerEpoch)
-	dst = AppendBool(dst, m.CatchUp)
-	dst = Append64(dst, m.Session)
-	dst = Append64(dst, m.Sequence)
-	dst = Append32(dst, m.MaxWaitMillis)
-	dst = Append32(dst, m.MaxBytes)
-	if v >= 1 {
-		dst = Append8(dst, m.Keep)
-		dst = Append8(dst, m.Ahead)
-	}
-	if v >= 3 {
-		dst = AppendBool(dst, m.Unthrottled)
-	}
-	if v >= 4 {
-		dst = AppendBool(dst, m.Watermarks)
-		dst = Append16(dst, m.Fetcher)
-	}
-	dst = AppendSlice(dst, m.Positions, (*ReplicaPosition).append)
-	if v >= 1 {
-		for i := range m.Positions {
-			dst = AppendBool(dst, m.Positions[i].Readers)
-		}
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *ReplicaFetchRequest) Decode(r *Reader, v Version) {
-	m.Replica = NodeID(r.I32())
-	m.BrokerEpoch = r.I64()
-	m.CatchUp = r.Bool()
-	m.Session = r.U64()
-	m.Sequence = r.U64()
-	m.MaxWaitMillis = r.U32()
-	m.MaxBytes = r.U32()
-	m.Keep = 0
-	m.Ahead = 0
-	if v >= 1 {
-		m.Keep = r.U8()
-		m.Ahead = r.U8()
-	}
-	m.Unthrottled = false
-	if v >= 3 {
-		m.Unthrottled = r.Bool()
-	}
-	m.Watermarks = false
-	m.Fetcher = 0
-	if v >= 4 {
-		m.Watermarks = r.Bool()
-		m.Fetcher = r.U16()
-	}
-	m.Positions = ReadSlice(r, m.Positions, (*ReplicaPosition).least, (*ReplicaPosition).decode)
-	if v >= 1 {
-		for i := range m.Positions {
-			m.Positions[i].Readers = r.Bool()
-		}
-	}
-}
-
-func (*ReplicaPosition) least() int { return 91 }
-
-func (m *ReplicaPosition) append(dst []byte) []byte {
-	dst = m.ID.append(dst)
-	dst = Append64(dst, m.Token)
-	dst = Append32(dst, m.LeaderEpoch)
-	dst = Append32(dst, m.PartitionEpoch)
-	dst = Append32(dst, m.LastEpoch)
-	dst = Append64(dst, m.Start)
-	dst = Append64(dst, m.End)
-	dst = Append64(dst, m.Flushed)
-	dst = Append64(dst, m.Cleaned)
-	dst = Append64(dst, m.HighWatermark)
-	dst = Append64(dst, m.LeaderStart)
-	dst = Append64(dst, m.CleanedByAll)
-	dst = AppendBool(dst, m.Sync)
-	dst = AppendBool(dst, m.Verify)
-	dst = AppendBool(dst, m.Damaged)
-	return dst
-}
-
-func (m *ReplicaPosition) decode(r *Reader) {
-	m.ID.decode(r)
-	m.Token = r.U64()
-	m.LeaderEpoch = Epoch(r.I32())
-	m.PartitionEpoch = r.I32()
-	m.LastEpoch = Epoch(r.I32())
-	m.Start = Offset(r.I64())
-	m.End = Offset(r.I64())
-	m.Flushed = Offset(r.I64())
-	m.Cleaned = Offset(r.I64())
-	m.HighWatermark = Offset(r.I64())
-	m.LeaderStart = Offset(r.I64())
-	m.CleanedByAll = Offset(r.I64())
-	m.Sync = r.Bool()
-	m.Verify = r.Bool()
-	m.Damaged = r.Bool()
-}
-
-// API implements Message.
-func (*ReplicaFetchResponse) API() API { return APIReplicaFetch }
-
-func (*ReplicaWatermark) least() int { return 28 }
-
-func (m *ReplicaWatermark) append(dst []byte) []byte {
-	dst = m.ID.append(dst)
-	dst = Append64(dst, m.Token)
-	dst = Append64(dst, m.HighWatermark)
-	return dst
-}
-
-func (m *ReplicaWatermark) decode(r *Reader) {
-	m.ID.decode(r)
-	m.Token = r.U64()
-	m.HighWatermark = Offset(r.I64())
-}
-
-func (*ReplicaResult) least() int { return 63 }
-
-func (m *ReplicaResult) append(dst []byte) []byte {
-	dst = m.ID.append(dst)
-	dst = Append64(dst, m.Token)
-	dst = Append16(dst, m.Code)
-	dst = Append64(dst, m.Start)
-	dst = Append64(dst, m.HighWatermark)
-	dst = Append64(dst, m.CleanedByAll)
-	dst = Append32(dst, m.Epoch)
-	dst = Append64(dst, m.Offset)
-	dst = AppendBytes(dst, m.State)
-	dst = Append32(dst, m.Bytes)
-	return dst
-}
-
-func (m *ReplicaResult) decode(r *Reader) {
-	m.ID.decode(r)
-	m.Token = r.U64()
-	m.Code = Code(r.U16())
-	m.Start = Offset(r.I64())
-	m.HighWatermark = Offset(r.I64())
-	m.CleanedByAll = Offset(r.I64())
-	m.Epoch = Epoch(r.I32())
-	m.Offset = Offset(r.I64())
-	m.State = r.Bytes()
-	m.Bytes = r.U32()
-}
-
-// API implements Message.
-func (*ReplicaReadRequest) API() API { return APIReplicaRead }
-
-// AppendTo implements Message.
-func (m *ReplicaReadRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = m.ID.append(dst)
-	dst = Append64(dst, m.From)
-	dst = Append64(dst, m.To)
-	dst = Append32(dst, m.Epoch)
-	dst = Append64(dst, m.Cleaned)
-	if v >= 1 {
-		dst = AppendBool(dst, m.Salvage)
-	}
-	if v >= 2 {
-		dst = Append32(dst, m.RewindEpoch)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *ReplicaReadRequest) Decode(r *Reader, v Version) {
-	m.ID.decode(r)
-	m.From = Offset(r.I64())
-	m.To = Offset(r.I64())
-	m.Epoch = Epoch(r.I32())
-	m.Cleaned = Offset(r.I64())
-	m.Salvage = false
-	if v >= 1 {
-		m.Salvage = r.Bool()
-	}
-	m.RewindEpoch = 0
-	if v >= 2 {
-		m.RewindEpoch = Epoch(r.I32())
-	}
-}
-
-// API implements Message.
-func (*ReplicaReadResponse) API() API { return APIReplicaRead }
-
-// AppendTo implements Message.
-func (m *ReplicaReadResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = Append64(dst, m.Next)
-	dst = AppendBytes(dst, m.Data)
-	return dst
-}
-
-// Decode implements Message.
-func (m *ReplicaReadResponse) Decode(r *Reader, v Version) {
-	m.Next = Offset(r.I64())
-	m.Data = r.Bytes()
 }
 
 // API implements Message.
@@ -2161,157 +1562,6 @@ func (m *AbortTxnResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *AbortTxnResponse) Decode(r *Reader, v Version) {
-}
-
-// API implements Message.
-func (*JoinTxnRequest) API() API { return APIJoinTxn }
-
-// AppendTo implements Message.
-func (m *JoinTxnRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = m.Producer.append(dst)
-	dst = m.Partition.append(dst)
-	dst = AppendBool(dst, m.VerifyOnly)
-	if v >= 1 {
-		dst = Append64(dst, m.Target)
-	}
-	if v >= 2 {
-		dst = AppendBool(dst, m.DefersFlush)
-		dst = Append32(dst, m.LeaderEpoch)
-	}
-	if v >= 3 {
-		dst = AppendBool(dst, m.CanFlushEach)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *JoinTxnRequest) Decode(r *Reader, v Version) {
-	m.Producer.decode(r)
-	m.Partition.decode(r)
-	m.VerifyOnly = r.Bool()
-	m.Target = 0
-	if v >= 1 {
-		m.Target = TopicID(r.U64())
-	}
-	m.DefersFlush = false
-	m.LeaderEpoch = 0
-	if v >= 2 {
-		m.DefersFlush = r.Bool()
-		m.LeaderEpoch = Epoch(r.I32())
-	}
-	m.CanFlushEach = false
-	if v >= 3 {
-		m.CanFlushEach = r.Bool()
-	}
-}
-
-// API implements Message.
-func (*JoinTxnResponse) API() API { return APIJoinTxn }
-
-// AppendTo implements Message.
-func (m *JoinTxnResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = Append64(dst, m.Number)
-	if v >= 3 {
-		dst = AppendBool(dst, m.FlushEach)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *JoinTxnResponse) Decode(r *Reader, v Version) {
-	m.Number = r.I64()
-	m.FlushEach = false
-	if v >= 3 {
-		m.FlushEach = r.Bool()
-	}
-}
-
-// API implements Message.
-func (*WriteMarkersRequest) API() API { return APIWriteMarkers }
-
-// AppendTo implements Message.
-func (m *WriteMarkersRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = m.Marker.append(dst)
-	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *WriteMarkersRequest) Decode(r *Reader, v Version) {
-	m.Marker.decode(r)
-	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
-	m.check(r)
-}
-
-func (m *Marker) append(dst []byte) []byte {
-	dst = Append64(dst, m.Producer)
-	dst = Append16(dst, m.Epoch)
-	dst = AppendBool(dst, m.Commit)
-	dst = Append32(dst, m.CoordinatorEpoch)
-	dst = Append64(dst, m.Number)
-	return dst
-}
-
-func (m *Marker) decode(r *Reader) {
-	m.Producer = ProducerID(r.I64())
-	m.Epoch = r.I16()
-	m.Commit = r.Bool()
-	m.CoordinatorEpoch = Epoch(r.I32())
-	m.Number = r.I64()
-}
-
-// API implements Message.
-func (*WriteMarkersResponse) API() API { return APIWriteMarkers }
-
-// AppendTo implements Message.
-func (m *WriteMarkersResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Done, (*PartitionID).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *WriteMarkersResponse) Decode(r *Reader, v Version) {
-	m.Done = ReadSlice(r, m.Done, (*PartitionID).least, (*PartitionID).decode)
-}
-
-// API implements Message.
-func (*ResolveTxnRequest) API() API { return APIResolveTxn }
-
-// AppendTo implements Message.
-func (m *ResolveTxnRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append64(dst, m.Producer)
-	dst = Append16(dst, m.Epoch)
-	dst = Append64(dst, m.Previous)
-	dst = m.Partition.append(dst)
-	dst = AppendBool(dst, m.AfterLoss)
-	return dst
-}
-
-// Decode implements Message.
-func (m *ResolveTxnRequest) Decode(r *Reader, v Version) {
-	m.Producer = ProducerID(r.I64())
-	m.Epoch = r.I16()
-	m.Previous = r.I64()
-	m.Partition.decode(r)
-	m.AfterLoss = r.Bool()
-}
-
-// API implements Message.
-func (*ResolveTxnResponse) API() API { return APIResolveTxn }
-
-// AppendTo implements Message.
-func (m *ResolveTxnResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = Append8(dst, m.State)
-	dst = Append64(dst, m.Number)
-	dst = Append32(dst, m.CoordinatorEpoch)
-	return dst
-}
-
-// Decode implements Message.
-func (m *ResolveTxnResponse) Decode(r *Reader, v Version) {
-	m.State = TxnState(r.U8())
-	m.Number = r.I64()
-	m.CoordinatorEpoch = Epoch(r.I32())
 }
 
 // API implements Message.
@@ -2531,45 +1781,6 @@ func (m *DelayMatch) decode(r *Reader) {
 	m.KeyBytes = r.I32()
 	m.ValueBytes = r.I32()
 	m.History = readHistory(r)
-}
-
-// API implements Message.
-func (*ReleaseRequest) API() API { return APIRelease }
-
-// AppendTo implements Message.
-func (m *ReleaseRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.MinEpoch)
-	dst = Append64(dst, m.Due)
-	dst = AppendBytes(dst, m.Batch)
-	return dst
-}
-
-// Decode implements Message.
-func (m *ReleaseRequest) Decode(r *Reader, v Version) {
-	m.MinEpoch = Epoch(r.I32())
-	m.Due = r.I64()
-	m.Batch = ReadBatch(r)
-}
-
-// API implements Message.
-func (*ReleaseResponse) API() API { return APIRelease }
-
-// AppendTo implements Message.
-func (m *ReleaseResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = Append32(dst, m.Epoch)
-	if v >= 1 {
-		dst = Append64(dst, m.Base)
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *ReleaseResponse) Decode(r *Reader, v Version) {
-	m.Epoch = Epoch(r.I32())
-	m.Base = -1
-	if v >= 1 {
-		m.Base = Offset(r.I64())
-	}
 }
 
 // API implements Message.
@@ -2988,40 +2199,6 @@ func (m *AlterClusterResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *AlterClusterResponse) Decode(r *Reader, v Version) {
-}
-
-// API implements Message.
-func (*NodeStatusRequest) API() API { return APINodeStatus }
-
-// AppendTo implements Message.
-func (m *NodeStatusRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Partitions, (*PartitionID).append)
-	return dst
-}
-
-// Decode implements Message.
-func (m *NodeStatusRequest) Decode(r *Reader, v Version) {
-	m.Partitions = ReadSlice(r, m.Partitions, (*PartitionID).least, (*PartitionID).decode)
-}
-
-// API implements Message.
-func (*NodeStatusResponse) API() API { return APINodeStatus }
-
-// AppendTo implements Message.
-func (m *NodeStatusResponse) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendSlice(dst, m.Replicas, (*ReplicaStatus).append)
-	dst = AppendSlice(dst, m.Dirs, (*DirDescription).append)
-	dst = Append32(dst, m.Offline)
-	dst = AppendStrings(dst, m.Warnings)
-	return dst
-}
-
-// Decode implements Message.
-func (m *NodeStatusResponse) Decode(r *Reader, v Version) {
-	m.Replicas = ReadSlice(r, m.Replicas, (*ReplicaStatus).least, (*ReplicaStatus).decode)
-	m.Dirs = ReadSlice(r, m.Dirs, (*DirDescription).least, (*DirDescription).decode)
-	m.Offline = r.I32()
-	m.Warnings = ReadStrings(r, m.Warnings)
 }
 
 // API implements Message.
@@ -4201,50 +3378,6 @@ func (m *ExportDelaysResponse) Decode(r *Reader, v Version) {
 }
 
 // API implements Message.
-func (*ImportDelaysRequest) API() API { return APIImportDelays }
-
-// AppendTo implements Message.
-func (m *ImportDelaysRequest) AppendTo(dst []byte, v Version) []byte {
-	dst = AppendString(dst, m.Mirror)
-	dst = Append64(dst, m.Version)
-	dst = m.Target.append(dst)
-	dst = AppendSlice(dst, m.Records, (*MovedDelay).append)
-	if v >= 1 {
-		for i := range m.Records {
-			dst = AppendString(dst, m.Records[i].User)
-			dst = AppendString(dst, m.Records[i].Via)
-		}
-	}
-	return dst
-}
-
-// Decode implements Message.
-func (m *ImportDelaysRequest) Decode(r *Reader, v Version) {
-	m.Mirror = r.String()
-	m.Version = r.I64()
-	m.Target.decode(r)
-	m.Records = ReadSlice(r, m.Records, (*MovedDelay).least, (*MovedDelay).decode)
-	if v >= 1 {
-		for i := range m.Records {
-			m.Records[i].User = r.String()
-			m.Records[i].Via = r.String()
-		}
-	}
-}
-
-// API implements Message.
-func (*ImportDelaysResponse) API() API { return APIImportDelays }
-
-// AppendTo implements Message.
-func (m *ImportDelaysResponse) AppendTo(dst []byte, v Version) []byte {
-	return dst
-}
-
-// Decode implements Message.
-func (m *ImportDelaysResponse) Decode(r *Reader, v Version) {
-}
-
-// API implements Message.
 func (*SetClientQuotasRequest) API() API { return APISetClientQuotas }
 
 // AppendTo implements Message.
@@ -4398,4 +3531,502 @@ func (m *MirrorCutResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *MirrorCutResponse) Decode(r *Reader, v Version) {
 	m.Body = ReadClone(r)
 	m.Data = ReadClone(r)
+}
+
+// API implements Message.
+func (*CancelKeysRequest) API() API { return APICancelKeys }
+
+// AppendTo implements Message.
+func (m *CancelKeysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = m.Session.append(dst)
+	dst = m.Txn.append(dst)
+	dst = Append64(dst, m.Topic)
+	dst = AppendSlice(dst, m.Keys, (*CancelledKey).append)
+	if v >= 1 {
+		dst = AppendBool(dst, m.FirstAttempt)
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelKeysRequest) Decode(r *Reader, v Version) {
+	m.Session.decode(r)
+	m.Txn.decode(r)
+	m.Topic = TopicID(r.U64())
+	m.Keys = ReadSlice(r, m.Keys, (*CancelledKey).least, (*CancelledKey).decode)
+	m.FirstAttempt = false
+	if v >= 1 {
+		m.FirstAttempt = r.Bool()
+	}
+}
+
+func (*CancelledKey) least() int { return 9 }
+
+func (m *CancelledKey) append(dst []byte) []byte {
+	dst = AppendBytes(dst, m.Key)
+	dst = Append64(dst, m.Time)
+	return dst
+}
+
+func (m *CancelledKey) decode(r *Reader) {
+	m.Key = ReadClone(r)
+	m.Time = r.I64()
+}
+
+// API implements Message.
+func (*CancelKeysResponse) API() API { return APICancelKeys }
+
+// AppendTo implements Message.
+func (m *CancelKeysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Cancelled)
+	dst = AppendBool(dst, m.More)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CancelKeysResponse) Decode(r *Reader, v Version) {
+	m.Cancelled = r.I64()
+	m.More = r.Bool()
+}
+
+// API implements Message.
+func (*DescribeQueueRequest) API() API { return APIDescribeQueue }
+
+// AppendTo implements Message.
+func (m *DescribeQueueRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	return dst
+}
+
+// Decode implements Message.
+func (m *DescribeQueueRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+}
+
+// API implements Message.
+func (*DescribeQueueResponse) API() API { return APIDescribeQueue }
+
+// AppendTo implements Message.
+func (m *DescribeQueueResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.IsQueue)
+	dst = m.Rules.append(dst)
+	return dst
+}
+
+// Decode implements Message.
+func (m *DescribeQueueResponse) Decode(r *Reader, v Version) {
+	m.IsQueue = r.Bool()
+	m.Rules.decode(r)
+}
+
+func (m *QueueRules) append(dst []byte) []byte {
+	dst = AppendBool(dst, m.ByKey)
+	dst = AppendBool(dst, m.Renew)
+	dst = AppendBool(dst, m.ReadCommitted)
+	dst = Append32(dst, m.MaxDeliveries)
+	dst = AppendCount(dst, len(m.BackoffMillis))
+	for j := range m.BackoffMillis {
+		dst = Append32(dst, m.BackoffMillis[j])
+	}
+	return dst
+}
+
+func (m *QueueRules) decode(r *Reader) {
+	m.ByKey = r.Bool()
+	m.Renew = r.Bool()
+	m.ReadCommitted = r.Bool()
+	m.MaxDeliveries = r.I32()
+	m.BackoffMillis = Resize(m.BackoffMillis, r.ArrayLen(4))
+	for j := range m.BackoffMillis {
+		m.BackoffMillis[j] = r.I32()
+	}
+}
+
+// API implements Message.
+func (*QueueHeartbeatRequest) API() API { return APIQueueHeartbeat }
+
+// AppendTo implements Message.
+func (m *QueueHeartbeatRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	dst = AppendString(dst, m.Member)
+	dst = AppendString(dst, m.Client)
+	dst = Append32(dst, m.Epoch)
+	dst = AppendStrings(dst, m.Topics)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueHeartbeatRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+	m.Member = r.String()
+	m.Client = r.String()
+	m.Epoch = r.I32()
+	m.Topics = ReadStrings(r, m.Topics)
+}
+
+// API implements Message.
+func (*QueueHeartbeatResponse) API() API { return APIQueueHeartbeat }
+
+// AppendTo implements Message.
+func (m *QueueHeartbeatResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Epoch)
+	dst = Append32(dst, m.IntervalMillis)
+	dst = m.Rules.append(dst)
+	dst = AppendBool(dst, m.HasAssignment)
+	dst = AppendSlice(dst, m.Assignment, (*PartitionID).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueHeartbeatResponse) Decode(r *Reader, v Version) {
+	m.Epoch = r.I32()
+	m.IntervalMillis = r.U32()
+	m.Rules.decode(r)
+	m.HasAssignment = r.Bool()
+	m.Assignment = ReadLongSlice(r, m.Assignment, (*PartitionID).least, (*PartitionID).decode)
+}
+
+// API implements Message.
+func (*QueueFetchRequest) API() API { return APIQueueFetch }
+
+// AppendTo implements Message.
+func (m *QueueFetchRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Group)
+	dst = AppendString(dst, m.Member)
+	dst = Append64(dst, m.Session)
+	dst = AppendSlice(dst, m.Add, (*PartitionID).append)
+	dst = AppendSlice(dst, m.Forget, (*PartitionID).append)
+	dst = Append32(dst, m.MaxRecords)
+	dst = Append32(dst, m.MaxWaitMillis)
+	dst = AppendBool(dst, m.Reclaim)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueFetchRequest) Decode(r *Reader, v Version) {
+	m.Group = r.String()
+	m.Member = r.String()
+	m.Session = r.U64()
+	m.Add = ReadLongSlice(r, m.Add, (*PartitionID).least, (*PartitionID).decode)
+	m.Forget = ReadLongSlice(r, m.Forget, (*PartitionID).least, (*PartitionID).decode)
+	m.MaxRecords = r.U32()
+	m.MaxWaitMillis = r.U32()
+	m.Reclaim = r.Bool()
+}
+
+// API implements Message.
+func (*QueueFetchResponse) API() API { return APIQueueFetch }
+
+// AppendTo implements Message.
+func (m *QueueFetchResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.LockMillis)
+	dst = Append64(dst, m.IdleMillis)
+	dst = AppendSlice(dst, m.Partitions, (*QueuePartition).append)
+	dst = AppendSlice(dst, m.Reclaimed, (*PartitionID).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueFetchResponse) Decode(r *Reader, v Version) {
+	m.LockMillis = r.U32()
+	m.IdleMillis = r.I64()
+	m.Partitions = ReadSlice(r, m.Partitions, (*QueuePartition).least, (*QueuePartition).decode)
+	m.Reclaimed = ReadLongSlice(r, m.Reclaimed, (*PartitionID).least, (*PartitionID).decode)
+}
+
+func (*QueuePartition) least() int { return 16 }
+
+func (m *QueuePartition) append(dst []byte) []byte {
+	dst = m.ID.append(dst)
+	dst = Append16(dst, m.Code)
+	dst = AppendBool(dst, m.Redriven)
+	dst = AppendSlice(dst, m.Records, (*QueueRecord).append)
+	return dst
+}
+
+func (m *QueuePartition) decode(r *Reader) {
+	m.ID.decode(r)
+	m.Code = Code(r.U16())
+	m.Redriven = r.Bool()
+	m.Records = ReadSlice(r, m.Records, (*QueueRecord).least, (*QueueRecord).decode)
+}
+
+func (*QueueRecord) least() int { return 39 }
+
+func (m *QueueRecord) append(dst []byte) []byte {
+	dst = Append64(dst, m.Offset)
+	dst = Append64(dst, m.Time)
+	dst = Append64(dst, m.AppendTime)
+	dst = Append32(dst, m.LeaderEpoch)
+	dst = Append32(dst, m.Deliveries)
+	dst = AppendBool(dst, m.Inherited)
+	dst = AppendBool(dst, m.Omitted)
+	dst = m.Key.append(dst)
+	dst = m.Value.append(dst)
+	dst = AppendSlice(dst, m.Headers, (*QueueHeader).append)
+	return dst
+}
+
+func (m *QueueRecord) decode(r *Reader) {
+	m.Offset = Offset(r.I64())
+	m.Time = r.I64()
+	m.AppendTime = r.I64()
+	m.LeaderEpoch = Epoch(r.I32())
+	m.Deliveries = r.I32()
+	m.Inherited = r.Bool()
+	m.Omitted = r.Bool()
+	m.Key.decode(r)
+	m.Value.decode(r)
+	m.Headers = ReadSlice(r, m.Headers, (*QueueHeader).least, (*QueueHeader).decode)
+}
+
+func (m *NullableBytes) append(dst []byte) []byte {
+	dst = AppendBool(dst, m.Null)
+	dst = AppendBytes(dst, m.Bytes)
+	return dst
+}
+
+func (m *NullableBytes) decode(r *Reader) {
+	m.Null = r.Bool()
+	m.Bytes = ReadClone(r)
+}
+
+func (*QueueHeader) least() int { return 4 }
+
+func (m *QueueHeader) append(dst []byte) []byte {
+	dst = m.Key.append(dst)
+	dst = m.Value.append(dst)
+	return dst
+}
+
+func (m *QueueHeader) decode(r *Reader) {
+	m.Key.decode(r)
+	m.Value.decode(r)
+}
+
+// API implements Message.
+func (*QueueAckRequest) API() API { return APIQueueAck }
+
+// AppendTo implements Message.
+func (m *QueueAckRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Session)
+	dst = AppendSlice(dst, m.Sets, (*QueueAckSet).append)
+	dst = AppendBool(dst, m.Close)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueAckRequest) Decode(r *Reader, v Version) {
+	m.Session = r.U64()
+	m.Sets = ReadSlice(r, m.Sets, (*QueueAckSet).least, (*QueueAckSet).decode)
+	m.Close = r.Bool()
+}
+
+func (*QueueAckSet) least() int { return 13 }
+
+func (m *QueueAckSet) append(dst []byte) []byte {
+	dst = m.ID.append(dst)
+	dst = AppendSlice(dst, m.Acks, (*QueueAck).append)
+	return dst
+}
+
+func (m *QueueAckSet) decode(r *Reader) {
+	m.ID.decode(r)
+	m.Acks = ReadSlice(r, m.Acks, (*QueueAck).least, (*QueueAck).decode)
+}
+
+func (*QueueAck) least() int { return 10 }
+
+func (m *QueueAck) append(dst []byte) []byte {
+	dst = Append64(dst, m.Offset)
+	dst = Append8(dst, m.Type)
+	dst = AppendString(dst, m.Reason)
+	return dst
+}
+
+func (m *QueueAck) decode(r *Reader) {
+	m.Offset = Offset(r.I64())
+	m.Type = r.U8()
+	m.Reason = r.String()
+}
+
+// API implements Message.
+func (*QueueAckResponse) API() API { return APIQueueAck }
+
+// AppendTo implements Message.
+func (m *QueueAckResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.LockMillis)
+	dst = AppendSlice(dst, m.Results, (*QueueAckResult).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *QueueAckResponse) Decode(r *Reader, v Version) {
+	m.LockMillis = r.U32()
+	m.Results = ReadSlice(r, m.Results, (*QueueAckResult).least, (*QueueAckResult).decode)
+}
+
+func (*QueueAckResult) least() int { return 2 }
+
+func (m *QueueAckResult) append(dst []byte) []byte {
+	dst = Append16(dst, m.Code)
+	return dst
+}
+
+func (m *QueueAckResult) decode(r *Reader) {
+	m.Code = Code(r.U16())
+}
+
+// API implements Message.
+func (*CheckBacklogsRequest) API() API { return APICheckBacklogs }
+
+// AppendTo implements Message.
+func (m *CheckBacklogsRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendStrings(dst, m.Topics)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CheckBacklogsRequest) Decode(r *Reader, v Version) {
+	m.Topics = ReadStrings(r, m.Topics)
+}
+
+// API implements Message.
+func (*CheckBacklogsResponse) API() API { return APICheckBacklogs }
+
+// AppendTo implements Message.
+func (m *CheckBacklogsResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendSlice(dst, m.Warnings, (*BacklogWarning).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *CheckBacklogsResponse) Decode(r *Reader, v Version) {
+	m.Warnings = ReadSlice(r, m.Warnings, (*BacklogWarning).least, (*BacklogWarning).decode)
+}
+
+func (*BacklogWarning) least() int { return 4 }
+
+func (m *BacklogWarning) append(dst []byte) []byte {
+	dst = AppendString(dst, m.Topic)
+	dst = AppendString(dst, m.Group)
+	dst = AppendString(dst, m.Kind)
+	dst = AppendText(dst, m.Message)
+	return dst
+}
+
+func (m *BacklogWarning) decode(r *Reader) {
+	m.Topic = r.String()
+	m.Group = r.String()
+	m.Kind = r.String()
+	m.Message = r.String()
+}
+
+// API implements Message.
+func (*RecentBatchesRequest) API() API { return APIRecentBatches }
+
+// AppendTo implements Message.
+func (m *RecentBatchesRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendString(dst, m.Topic)
+	return dst
+}
+
+// Decode implements Message.
+func (m *RecentBatchesRequest) Decode(r *Reader, v Version) {
+	m.Topic = r.String()
+}
+
+// API implements Message.
+func (*RecentBatchesResponse) API() API { return APIRecentBatches }
+
+// AppendTo implements Message.
+func (m *RecentBatchesResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendSlice(dst, m.Batches, (*RecentBatch).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *RecentBatchesResponse) Decode(r *Reader, v Version) {
+	m.Batches = ReadSlice(r, m.Batches, (*RecentBatch).least, (*RecentBatch).decode)
+}
+
+func (*RecentBatch) least() int { return 12 }
+
+func (m *RecentBatch) append(dst []byte) []byte {
+	dst = Append64(dst, m.AppendTime)
+	dst = Append32(dst, m.Records)
+	return dst
+}
+
+func (m *RecentBatch) decode(r *Reader) {
+	m.AppendTime = r.I64()
+	m.Records = r.I32()
+}
+
+// API implements Message.
+func (*LoginsRequest) API() API { return APILogins }
+
+// AppendTo implements Message.
+func (m *LoginsRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = append(dst, m.Request[:]...)
+	dst = Append8(dst, m.Action)
+	return dst
+}
+
+// Decode implements Message.
+func (m *LoginsRequest) Decode(r *Reader, v Version) {
+	m.Request = r.UUID()
+	m.Action = r.U8()
+}
+
+// API implements Message.
+func (*LoginsResponse) API() API { return APILogins }
+
+// AppendTo implements Message.
+func (m *LoginsResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendBool(dst, m.Required)
+	dst = AppendCount(dst, len(m.Open))
+	for j := range m.Open {
+		dst = Append32(dst, m.Open[j])
+	}
+	return dst
+}
+
+// Decode implements Message.
+func (m *LoginsResponse) Decode(r *Reader, v Version) {
+	m.Required = r.Bool()
+	m.Open = Resize(m.Open, r.ArrayLen(4))
+	for j := range m.Open {
+		m.Open[j] = NodeID(r.I32())
+	}
+}
+
+// API implements Message.
+func (*UserDelaysRequest) API() API { return APIUserDelays }
+
+// AppendTo implements Message.
+func (m *UserDelaysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Shard)
+	dst = AppendString(dst, m.User)
+	return dst
+}
+
+// Decode implements Message.
+func (m *UserDelaysRequest) Decode(r *Reader, v Version) {
+	m.Shard = r.I32()
+	m.User = r.String()
+}
+
+// API implements Message.
+func (*UserDelaysResponse) API() API { return APIUserDelays }
+
+// AppendTo implements Message.
+func (m *UserDelaysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Pending)
+	return dst
+}
+
+// Decode implements Message.
+func (m *UserDelaysResponse) Decode(r *Reader, v Version) {
+	m.Pending = r.I64()
 }

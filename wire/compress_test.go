@@ -120,7 +120,7 @@ func refused(t *testing.T, c Codec, n int, src []byte) {
 	dst := make([]byte, n, c.decompressRoom(n))
 	_ = c.decompress(make([]byte, 1), frozenRecords(t, c)) // a decoder in the pool
 	var err error
-	size := allocated(func() { err = c.decompress(dst, src) })
+	size := testenv.Allocated(func() { err = c.decompress(dst, src) })
 	if err == nil {
 		t.Errorf("%s: %d bytes taken for %d", c, len(src), n)
 	}
@@ -285,7 +285,7 @@ func TestDecoderLimit(t *testing.T) {
 			d := Decoder{MaxRecords: limit}
 			defer d.Release()
 			var err error
-			if size := allocated(func() { _, err = d.Section(lie) }); size > most {
+			if size := testenv.Allocated(func() { _, err = d.Section(lie) }); size > most {
 				t.Errorf("%s, %d bytes claimed: took %d", c, recordsLength, size)
 			}
 			if !errors.Is(err, want) {

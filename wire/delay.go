@@ -184,21 +184,15 @@ type PendingRecord struct {
 	ValueBytes uint32
 }
 
-// ReleaseRequest is sent by a delay coordinator to the leader of a target. The
-// batch is from ReleaseProducer and is appended with acks=all.
+// A UserDelaysRequest asks the leader of a delay shard how many of its records will be delivered with a user's rights.
 //
-//wire:api 42 versions=0-1 memory=1
-type ReleaseRequest struct {
-	MinEpoch Epoch // an older leader may lack earlier releases, and must refuse
-	Due      int64 // of the last record
-	Batch    Batch
+//wire:api 97
+type UserDelaysRequest struct {
+	Shard int32
+	User  string
 }
 
-// ReleaseResponse gives the epoch of the leader that has replicated the batch.
-//
-//wire:since 1 Base
-//wire:default Base -1
-type ReleaseResponse struct {
-	Epoch Epoch
-	Base  Offset // of the batch, for the audit trail; -1 if it is not known
+// A UserDelaysResponse counts the records of open transactions too.
+type UserDelaysResponse struct {
+	Pending int64
 }

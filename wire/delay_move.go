@@ -31,18 +31,3 @@ type ExportDelaysResponse struct {
 	Pending int64 // includes Records
 	Records []MovedDelay
 }
-
-// ImportDelaysRequest hands exported records to the delay coordinator of their
-// partition's copy. It may be repeated, and is refused once the mirror has changed.
-//
-//wire:api 70 versions=0-1 memory=8
-//wire:since 1 Records[].User Records[].Via
-type ImportDelaysRequest struct {
-	Mirror  string
-	Version int64 // of the mirror
-	Target  PartitionID
-	Records []MovedDelay
-}
-
-// ImportDelaysResponse says that the records are replicated.
-type ImportDelaysResponse struct{}

@@ -9,11 +9,8 @@ func delayMessages(b Batch) []Message {
 		&CancelDelayRequest{session, id}, &CancelDelayResponse{},
 		&ExportDelaysRequest{id.Target, true, []MovedDelay{{id.Due, 7, []byte("x"), "", ""}}, false},
 		&ExportDelaysResponse{5, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
-		&ImportDelaysRequest{"dr", 12, id.Target, []MovedDelay{{id.Due, 7, []byte("body"), "", ""}}},
-		&ImportDelaysResponse{},
 		&ListDelaysRequest{Shard: 3, Topic: 4711, Limit: 100},
 		&ListDelaysResponse{Targets: []DelayTarget{{id.Target, 5, 1, id.Due, "no leader"}}, Records: []PendingRecord{{id, []byte("order-7"), 100}}},
-		&ReleaseRequest{4, id.Due, b}, &ReleaseResponse{5, -1},
 	}
 }
 

@@ -1,6 +1,6 @@
-// Package wire is the protocol: batches, errors and messages, the same code for
-// brokers and clients. Package rpc has the connections that carry them. All
-// integers are little-endian. CRCs are CRC-32C.
+// Package wire is the protocol: batches, errors and clients' messages, the same code
+// for brokers and clients. Package peer has the messages that only brokers send, and
+// package rpc the connections. All integers are little-endian. CRCs are CRC-32C.
 //
 // # Batches
 //

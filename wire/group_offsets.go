@@ -56,19 +56,6 @@ type FetchedOffset struct {
 	Code Code
 }
 
-// PartitionLagRequest asks a leader how much lies at and after each offset; -1
-// stands for the log start. Only brokers send it.
-//
-//wire:api 28 memory=8
-type PartitionLagRequest struct {
-	Offsets []GroupOffset
-}
-
-// PartitionLagResponse has one result per offset, in the order of the request.
-type PartitionLagResponse struct {
-	Partitions []PartitionLag
-}
-
 // A PartitionLag is a group's backlog in one partition.
 type PartitionLag struct {
 	Code   Code   // not OK: the other fields are unknown

@@ -35,8 +35,6 @@ func groupMessages() []Message {
 			[]LagSample{{3000, lag.Lag}}}},
 		&DeleteGroupRequest{"billing", []PartitionID{id}},
 		&DeleteGroupResponse{},
-		&PartitionLagRequest{offsets},
-		&PartitionLagResponse{[]PartitionLag{lag}},
 	}
 }
 

@@ -1,14 +1,9 @@
 package wire
 
 import (
-	"encoding/hex"
 	"errors"
-	"flag"
 	"math"
-	"os"
-	"path/filepath"
 	"reflect"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -16,9 +11,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 )
 
-var update = flag.Bool("update", false, "write the frozen samples of messages that have none yet")
-
-// messages returns a filled sample of each message, every array with elements.
+// messages returns filled samples of version 0, ascending by API.
 func messages(t testing.TB) []Message {
 	uuid := UUID{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	var batches []Batch
@@ -75,176 +68,21 @@ func messages(t testing.TB) []Message {
 		&TrimResponse{Start: 998},
 		&RecoveryRequest{},
 		&RecoveryResponse{Lines: []string{"flights-0: kept 100 bytes", "flights-1: cut 7 bytes"}},
-		&IntroduceRequest{Node: 3, Incarnation: uuid},
-		&IntroduceResponse{Incarnation: uuid, Fresh: true},
-		&RaftRequest{Answer: true, Messages: [][]byte{{1, 2, 3}, {4}}},
-		&RaftResponse{},
-		&CommandRequest{Command: []byte{1, 7, 7}},
-		&CommandResponse{Offset: 41, Topic: 4711, First: 9001, Count: 1000},
-		&BrokerHeartbeatRequest{WaitMillis: 250},
-		&BrokerHeartbeatResponse{Incarnation: uuid, Applied: 41, MaxLevel: 2, Silent: []NodeID{3}, Dirs: []DirReport{{uuid, 100, 40}}},
-		&PullMetadataRequest{Body: []byte{1, 2}},
-		&PullMetadataResponse{Body: []byte{3}},
-		&DescribeReplicasRequest{Index: 41, Partitions: []PartitionID{{4711, 2}}},
-		&DescribeReplicasResponse{Replicas: []PartitionDescription{{Partition: 2, Leader: 3, Epoch: 5, End: 3, Directory: uuid}}},
 	}
 	all = append(all, groupMessages()...)
-	all = append(all, replicationMessages()...)
 	all = append(all, txnMessages()...)
 	all = append(all, delayMessages(batches[0])...)
 	all = append(all, adminMessages()...)
 	all = append(all, storageMessages()...)
 	all = append(all, mirrorMessages()...)
 	all = append(all, securityMessages()...)
-	for _, r := range exportedAPIs() {
-		if !slices.ContainsFunc(all, func(m Message) bool { return m.API() == r.API }) {
-			all = append(all, derivedSample(t, r.API.NewRequest()), derivedSample(t, r.API.NewResponse()))
-		}
-	}
 	slices.SortStableFunc(all, func(a, b Message) int { return int(a.API()) - int(b.API()) })
 	return all
-}
-
-// derivedSample fills the fields of version 0, for an API without hand-written samples.
-func derivedSample(t testing.TB, m Message) Message {
-	if err := DecodeBody(new(Reader), m, 0, filledMessage(m, 0).AppendTo(nil, 0)); err != nil {
-		t.Fatal(err)
-	}
-	return m
 }
 
 func nameOf(m Message) string { return reflect.TypeOf(m).Elem().Name() }
 
 func blank(m Message) Message { return reflect.New(reflect.TypeOf(m).Elem()).Interface().(Message) }
-
-// TestEveryMessageHasASample: the table of APIs and the samples name the same
-// types, so that none is left out of the tests below.
-func TestEveryMessageHasASample(t *testing.T) {
-	var samples, table []string
-	for _, m := range messages(t) {
-		samples = append(samples, nameOf(m))
-	}
-	for _, r := range exportedAPIs() {
-		for _, m := range []Message{r.API.NewRequest(), r.API.NewResponse()} {
-			if m.API() != r.API {
-				t.Errorf("%s stands in the row of %s", nameOf(m), r.API)
-			}
-			table = append(table, nameOf(m))
-		}
-	}
-	if !slices.Equal(samples, table) {
-		t.Errorf("samples %v\n  table %v", samples, table)
-	}
-}
-
-// TestFrozen compares each sample with its frozen bytes, and decodes them to
-// the sample again, into a fresh message and into a used one.
-func TestFrozen(t *testing.T) {
-	for _, m := range messages(t) {
-		name := filepath.Join("../testdata/wire/v0", nameOf(m)+".hex")
-		got := m.AppendTo(nil, 0)
-		if _, err := os.Stat(name); *update && os.IsNotExist(err) {
-			if err := os.WriteFile(name, []byte(wrap(hex.EncodeToString(got))), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		file, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		frozen, err := hex.DecodeString(strings.ReplaceAll(string(file), "\n", ""))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if string(got) != string(frozen) {
-			t.Errorf("%s:\n   got %x\nfrozen %x", nameOf(m), got, frozen)
-		}
-
-		back, used := blank(m), blank(m)
-		if err := DecodeBody(new(Reader), back, 0, frozen); err != nil || !reflect.DeepEqual(back, m) {
-			t.Errorf("%s: decoded %+v (%v), want %+v", nameOf(m), back, err, m)
-		}
-		for range 2 {
-			err = DecodeBody(new(Reader), used, 0, frozen)
-		}
-		if err != nil || string(used.AppendTo(nil, 0)) != string(frozen) {
-			t.Errorf("%s: decoded twice into one message: %+v (%v)", nameOf(m), used, err)
-		}
-	}
-}
-
-// wrap breaks s into lines of 80.
-func wrap(s string) string {
-	var b strings.Builder
-	for len(s) > 80 {
-		b.WriteString(s[:80] + "\n")
-		s = s[80:]
-	}
-	return b.String() + s + "\n"
-}
-
-// allocated returns the bytes that f takes from the heap; 0 where they cannot
-// be measured.
-func allocated(f func()) uint64 {
-	if testenv.Race {
-		f()
-		return 0
-	}
-	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
-	f()
-	runtime.ReadMemStats(&after)
-	return after.TotalAlloc - before.TotalAlloc
-}
-
-// allocatedEachTime is allocated for a tight limit. The counter is that of the whole process, so
-// it includes the runtime's own goroutines. Their share does not recur, unlike that of f.
-func allocatedEachTime(limit uint64, f func()) uint64 {
-	size := allocated(f)
-	for tries := 0; size > limit && tries < 10; tries++ {
-		size = allocated(f)
-	}
-	return size
-}
-
-// TestDamagedMessages cuts each sample at every byte, adds a byte, and sets
-// each byte to other values: no panic, and what is accepted is canonical.
-func TestDamagedMessages(t *testing.T) {
-	for _, m := range messages(t) {
-		good := m.AppendTo(nil, 0)
-		f := func(body []byte, mustFail bool, what string, at int) {
-			t.Helper()
-			back := blank(m)
-			err := DecodeBody(new(Reader), back, 0, body)
-			if err != nil && !errors.Is(err, ErrCorrupt) || err == nil && mustFail {
-				t.Errorf("%s %s at byte %d: %v", nameOf(m), what, at, err)
-			}
-			if err == nil && string(back.AppendTo(nil, 0)) != string(body) {
-				t.Errorf("%s %s at byte %d: accepted %x, encoded again %x", nameOf(m), what, at, body, back.AppendTo(nil, 0))
-			}
-		}
-		limit := uint64(len(good) * (2*len(good) + 1<<10))
-		size := allocatedEachTime(limit, func() {
-			for at := range good {
-				f(good[:at], true, "cut", at)
-			}
-		})
-		if size > limit {
-			t.Errorf("%s: the cuts took %d bytes, want at most %d", nameOf(m), size, limit)
-		}
-		if m.API() != APIHello { // Hello skips what it does not know
-			f(append(slices.Clone(good), 0), true, "with a byte more", len(good))
-			for at := range good {
-				for _, c := range []byte{0, 1, 0x7f, 0x80, 0xff, good[at] ^ 0x40} {
-					bad := slices.Clone(good)
-					bad[at] = c
-					f(bad, false, "set", at)
-				}
-				f(slices.Concat(good[:at], []byte{good[at] | 0x80, 0}, good[at+1:]), false, "made not minimal", at)
-			}
-		}
-	}
-}
 
 func TestHelloSkipsATail(t *testing.T) {
 	for _, m := range messages(t)[:2] {
@@ -268,7 +106,7 @@ func TestHugeCounts(t *testing.T) {
 		for _, n := range []uint64{1 << 20, MaxCount + 1, math.MaxInt32, math.MaxUint32, math.MaxInt64, math.MaxUint64} {
 			body := AppendUvarint(head, n)
 			body = append(body, make([]byte, 100)...)
-			size := allocatedEachTime(8<<10, func() {
+			size := testenv.AllocatedEachTime(8<<10, func() {
 				if err := DecodeBody(new(Reader), blank(m), 0, body); !errors.Is(err, ErrCorrupt) {
 					t.Errorf("%s, %d at byte %d: %v", nameOf(m), n, prefix, err)
 				}
@@ -301,7 +139,7 @@ func TestHugeCounts(t *testing.T) {
 	// a count that fits, of elements whose own counts do not
 	fits := func(m Message, body []byte, factor int) {
 		t.Helper()
-		size := allocated(func() {
+		size := testenv.Allocated(func() {
 			if err := DecodeBody(new(Reader), m, 0, body); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("%s: %v", nameOf(m), err)
 			}
@@ -326,7 +164,7 @@ func TestRequestMemory(t *testing.T) {
 		t.Helper()
 		body := m.AppendTo(nil, 0)
 		limit := m.API().RequestMemory(len(body)) + 1<<10
-		got := int64(len(body)) + int64(allocatedEachTime(uint64(limit)-uint64(len(body)), func() {
+		got := int64(len(body)) + int64(testenv.AllocatedEachTime(uint64(limit)-uint64(len(body)), func() {
 			if err := DecodeBody(new(Reader), m.API().NewRequest(), 0, body); err != nil {
 				t.Errorf("%s: %v", nameOf(m), err)
 			}
@@ -394,9 +232,7 @@ func TestBadFields(t *testing.T) {
 	f(&ListDelaysRequest{Limit: MaxListedDelays + 1})
 	f(&AlterMirrorRequest{Action: MirrorRewind + 1})
 	f(&MirrorFetchRequest{Codec: LZ4})
-	f(&WriteMarkersRequest{Marker: Marker{Producer: 1}})
 	f(&SetClientQuotasRequest{Quotas: []ClientQuota{{Value: math.NaN()}}})
-	f(&ReleaseRequest{Batch: make(Batch, HeaderSize-1)})
 	f(&HelloRequest{Client: strings.Repeat("x", MaxString+1)})
 	f(&MetadataRequest{Topics: make([]string, MaxCount+1)})
 }
@@ -450,5 +286,33 @@ func TestDecodeAllocs(t *testing.T) {
 				t.Errorf("%s: %v allocations to decode and encode", nameOf(m), n)
 			}
 		}
+	}
+}
+
+// listedMessages returns the samples that are frozen in brokerapi.txt.
+func listedMessages() []Message {
+	id := PartitionID{Topic: 1 << 60, Partition: 3}
+	rules, ids, text := QueueRules{true, true, true, 5, []int32{6}}, []PartitionID{id}, NullableBytes{Bytes: []byte("b")}
+	record := QueueRecord{1, 2, 3, 4, 5, true, true, text, text, []QueueHeader{{text, text}}}
+	return []Message{
+		&DescribeQueueRequest{Group: "g"},
+		&DescribeQueueResponse{IsQueue: true, Rules: rules},
+		&QueueHeartbeatRequest{Group: "g", Member: "m", Client: "c", Epoch: 1, Topics: []string{"t"}},
+		&QueueHeartbeatResponse{Epoch: 1, IntervalMillis: 2, Rules: rules, HasAssignment: true, Assignment: ids},
+		&QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: ids, Forget: ids, MaxRecords: 2, MaxWaitMillis: 3, Reclaim: true},
+		&QueueFetchResponse{LockMillis: 1, IdleMillis: 2, Partitions: []QueuePartition{{id, CodeBusy, true, []QueueRecord{record}}}, Reclaimed: ids},
+		&QueueAckRequest{Session: 1, Sets: []QueueAckSet{{id, []QueueAck{{2, AckReject, "r"}}}}, Close: true},
+		&QueueAckResponse{LockMillis: 1, Results: []QueueAckResult{{CodeConflict}}},
+		&CancelKeysRequest{Session: DelaySession{ID: UUID{1}, Sequence: 2}, Txn: TxnProducer{TxnID: "t", ID: 3, Epoch: 4},
+			Topic: id.Topic, Keys: []CancelledKey{{Key: []byte("k")}}, FirstAttempt: true},
+		&CancelKeysResponse{Cancelled: 1, More: true},
+		&CheckBacklogsRequest{Topics: []string{"t"}},
+		&CheckBacklogsResponse{Warnings: []BacklogWarning{{Topic: "t", Group: "g", Kind: "k", Message: "m"}}},
+		&LoginsRequest{Request: UUID{1}, Action: LoginsOff},
+		&LoginsResponse{Required: true, Open: []NodeID{2}},
+		&UserDelaysRequest{Shard: 1, User: "u"},
+		&UserDelaysResponse{Pending: 2},
+		&RecentBatchesRequest{Topic: "t"},
+		&RecentBatchesResponse{Batches: []RecentBatch{{AppendTime: 1, Records: 2}}},
 	}
 }

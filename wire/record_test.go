@@ -140,7 +140,7 @@ func TestManyHeaders(t *testing.T) {
 
 	// a count that the bytes allow, of headers that do not come
 	b := raw(1, 0, rec(0, 0, -1, -1, 400_000, strings.Repeat("\x07", 800_000)))
-	if size := allocated(func() {
+	if size := testenv.Allocated(func() {
 		if _, err := collect(new(Decoder), b); !errors.Is(err, ErrCorrupt) {
 			t.Error(err)
 		}

@@ -12,17 +12,3 @@ func checkReplicaSets(r *Reader, sets []ReplicaSet, partitions int) {
 		r.Failf("%d replica sets for %d partitions", len(sets), partitions)
 	}
 }
-
-// DescribeReplicasRequest asks another broker for the state of its replicas.
-//
-//wire:api 17 memory=4
-type DescribeReplicasRequest struct {
-	Index      Offset // the broker first applies the metadata up to this entry
-	Partitions []PartitionID
-}
-
-// DescribeReplicasResponse has one description per partition, in request order.
-// Its code is OK on the leader and NOT_LEADER on a follower. Unknown figures are -1.
-type DescribeReplicasResponse struct {
-	Replicas []PartitionDescription
-}

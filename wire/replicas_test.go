@@ -10,8 +10,6 @@ func TestVersionOneExtendsVersionZero(t *testing.T) {
 	sets := []ReplicaSet{{Replicas: []NodeID{1, 2, 3}, ISR: []NodeID{1, 3}}}
 	for _, m := range []Message{
 		&MetadataResponse{Index: 41, Topics: []TopicMeta{{Name: "a", Partitions: make([]PartitionMeta, 1), Replicas: sets}, {Name: "b"}}},
-		&BrokerHeartbeatResponse{Silent: []NodeID{1}, NoReplicaPort: []NodeID{2}, NoClientPort: []NodeID{3}, Unwritable: []UUID{{4}}},
-		&ReplicaReadRequest{Salvage: true},
 		&DescribeTopicsResponse{Topics: []TopicDescription{{Name: "a", Partitions: make([]PartitionDescription, 1), Replicas: sets}, {Name: "b"}}},
 	} {
 		body, back := m.AppendTo(nil, 1), blank(m)

@@ -13,9 +13,6 @@ func txnMessages() []Message {
 		&TxnOffsetCommitRequest{p, GroupMember{Group: "g", Member: "m", Generation: 4}, []GroupOffset{{ID: id, Offset: 9, Epoch: 1}}, CommitOrder{7, 8}}, &TxnOffsetCommitResponse{},
 		&ListTxnsRequest{3, "billing-1", true, "a"}, &ListTxnsResponse{[]TxnDescription{{p, TxnOpen, 60000, 250, []PartitionID{id}}}, "billing-1"},
 		&AbortTxnRequest{p}, &AbortTxnResponse{},
-		&JoinTxnRequest{p, id, true, 0, false, 0, false}, &JoinTxnResponse{7, false},
-		&WriteMarkersRequest{Marker{p.ID, 4, true, 2, 7}, []PartitionID{id}}, &WriteMarkersResponse{[]PartitionID{id}},
-		&ResolveTxnRequest{p.ID, 3, 6, id, true}, &ResolveTxnResponse{TxnCommitted, 7, 2},
 	}
 }
 

@@ -7,36 +7,6 @@ import (
 	"testing"
 )
 
-// FuzzMessage gives any bytes to the decoder of every message. None panics,
-// and what one accepts it encodes to the same bytes again.
-func FuzzMessage(f *testing.F) {
-	var all []Message
-	for _, r := range exportedAPIs() {
-		all = append(all, r.API.NewRequest(), r.API.NewResponse())
-	}
-	for i, m := range messages(f) {
-		f.Add(uint8(i), m.AppendTo(nil, 0))
-	}
-	f.Fuzz(func(t *testing.T, which uint8, body []byte) {
-		m := blank(all[int(which)%len(all)])
-		var r Reader
-		err := DecodeBody(&r, m, 0, body)
-		if err != nil {
-			if !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("%s: %v", nameOf(m), err)
-			}
-			return
-		}
-		again := m.AppendTo(nil, 0)
-		if m.API() == APIHello { // may have skipped a tail
-			body = body[:min(len(body), len(again))]
-		}
-		if !bytes.Equal(again, body) {
-			t.Fatalf("%s: accepted %x, encoded again %x", nameOf(m), body, again)
-		}
-	})
-}
-
 // FuzzReader runs the reading methods in an order that the input itself
 // chooses. The cursor never leaves the input, and after a fault stays at its
 // end.

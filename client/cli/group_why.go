@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/groupwhy"
 	"github.com/teralog/teralog/wire"
@@ -71,13 +70,13 @@ func addShareFacts(ctx context.Context, c *client.Client, notes io.Writer, facts
 }
 
 // backlogWarnings only notes a failure, since the command has more to show.
-func backlogWarnings(ctx context.Context, c *client.Client, notes io.Writer, topics ...string) (all []brokerapi.BacklogWarning) {
+func backlogWarnings(ctx context.Context, c *client.Client, notes io.Writer, topics ...string) (all []wire.BacklogWarning) {
 	warnings, err := c.Operator().BacklogWarnings(ctx, topics...)
 	if err != nil {
 		fmt.Fprintf(notes, "cannot %v\n", err)
 	}
 	for _, w := range warnings {
-		all = append(all, brokerapi.BacklogWarning(w))
+		all = append(all, wire.BacklogWarning(w))
 	}
 	return all
 }

@@ -10,7 +10,6 @@ import (
 	"text/tabwriter"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
@@ -136,7 +135,7 @@ Shows settings, partitions, and the records per batch of the newest batches.
 		if err != nil {
 			return err
 		}
-		var warnings []brokerapi.BacklogWarning
+		var warnings []wire.BacklogWarning
 		if slices.ContainsFunc(t.Settings, func(s wire.Setting) bool { return s.Key == "backlog.groups" && s.Value != "none" }) {
 			warnings = backlogWarnings(ctx, c, notes, t.Name)
 		}
@@ -256,7 +255,7 @@ func futureTimes(t wire.TopicDescription) (n int) {
 	return n
 }
 
-func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings []brokerapi.BacklogWarning, batches *batchFigures) any {
+func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings []wire.BacklogWarning, batches *batchFigures) any {
 	type partition struct {
 		Partition      int32         `json:"partition"`
 		State          string        `json:"state"`
@@ -288,8 +287,8 @@ func describedTopic(t wire.TopicDescription, remote []wire.RemoteRange, warnings
 		Future     int               `json:"future_timestamps"` // partitions with some
 		Partitions []partition       `json:"partitions"`
 
-		Warnings []brokerapi.BacklogWarning `json:"warnings,omitempty"`
-		Batches  *batchFigures              `json:"recent_batches,omitempty"`
+		Warnings []wire.BacklogWarning `json:"warnings,omitempty"`
+		Batches  *batchFigures         `json:"recent_batches,omitempty"`
 	}{t.Name, t.ID, t.ID, t.Created, map[string]string{}, futureTimes(t), []partition{}, warnings, batches}
 	for _, s := range t.Settings {
 		d.Settings[s.Key] = s.Value

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/wire"
 )
 
 func TestDescribeShowsRecordsPerBatch(t *testing.T) {
@@ -71,10 +71,10 @@ func TestDescribeShowsRecordsPerBatch(t *testing.T) {
 	want(4, 4)
 
 	// Newer batches displace those of idle partitions. The extra ones cover ties of a millisecond.
-	for i := range int32(2 * brokerapi.MaxRecentBatches) {
+	for i := range int32(2 * wire.MaxRecentBatches) {
 		write(i%2, 2)
 	}
-	want(brokerapi.MaxRecentBatches, 2)
+	want(wire.MaxRecentBatches, 2)
 
 	// Trimmed batches do not count.
 	s.run("topic trim t --before end --yes", "")

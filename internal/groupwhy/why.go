@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
@@ -28,7 +27,7 @@ type Facts struct {
 	Txns     []wire.TxnDescription // the open ones; see NeedsTxns
 	Details  manageapi.Details     // of a share group
 	Letters  map[manageapi.WaitingKey]Letter
-	Backlogs []brokerapi.BacklogWarning // of its Topics
+	Backlogs []wire.BacklogWarning // of its Topics
 }
 
 // A Letter is the dead letter that a key waits behind.

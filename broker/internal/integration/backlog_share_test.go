@@ -6,10 +6,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -20,12 +20,12 @@ func (r *backlogRig) saveShare(st state.State) {
 	conn := must(rpc.Dial(r.ctx, r.Net, testcluster.PeerAddr(int(coordinator)), rpc.DialOptions{Software: build.Software()}))
 	defer conn.Close()
 	t := r.Broker(1).Image().Topic("hot")
-	saved := brokerapi.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}
+	saved := peer.ShareState{ID: wire.PartitionID{Topic: t.ID}, Token: 1, Sequence: 1}
 	saved.Offset, saved.Metadata = st.Encode()
-	led := []brokerapi.ShareOfLeader{{ID: saved.ID, Epoch: t.States[0].LeaderEpoch}}
-	load, save := new(brokerapi.LoadSharesResponse), new(brokerapi.SaveSharesResponse)
-	r.ok(conn.Do(r.ctx, &brokerapi.LoadSharesRequest{Group: "payments", Token: saved.Token, Partitions: led}, load))
-	r.ok(conn.Do(r.ctx, &brokerapi.SaveSharesRequest{Group: "payments", States: []brokerapi.ShareState{saved}}, save))
+	led := []peer.ShareOfLeader{{ID: saved.ID, Epoch: t.States[0].LeaderEpoch}}
+	load, save := new(peer.LoadSharesResponse), new(peer.SaveSharesResponse)
+	r.ok(conn.Do(r.ctx, &peer.LoadSharesRequest{Group: "payments", Token: saved.Token, Partitions: led}, load))
+	r.ok(conn.Do(r.ctx, &peer.SaveSharesRequest{Group: "payments", States: []peer.ShareState{saved}}, save))
 	if load.Results[0].Code != wire.CodeOK || save.Results[0].Code != wire.CodeOK {
 		r.Fatalf("got %+v and %+v, want OK", load, save)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
@@ -144,8 +143,8 @@ func TestDelayKeysAtTheLimitsAndThroughAFailover(t *testing.T) {
 		r.grow("orders")
 		var keys [][]byte
 		var records []client.DelayedRecord
-		for i := range brokerapi.MaxCancelledKeys + 1 {
-			record := orderRecord(fmt.Sprintf("%0*d", brokerapi.MaxCancelledKeyBytes/brokerapi.MaxCancelledKeys, i), "")
+		for i := range wire.MaxCancelledKeys + 1 {
+			record := orderRecord(fmt.Sprintf("%0*d", wire.MaxCancelledKeyBytes/wire.MaxCancelledKeys, i), "")
 			keys = append(keys, record.Key)
 			records = append(records, client.DelayedRecord{Record: record, After: time.Hour})
 		}
@@ -354,9 +353,9 @@ func TestDelayKeysOfAClientThatNeverReads(t *testing.T) {
 		conn.Go(fetch, new(wire.FetchResponse), func(error) {})
 		time.Sleep(100 * time.Millisecond)
 		for i := range byte(200) {
-			req := &brokerapi.CancelKeysRequest{Topic: orders, Keys: []brokerapi.CancelledKey{{Key: fmt.Append(nil, i)}}}
+			req := &wire.CancelKeysRequest{Topic: orders, Keys: []wire.CancelledKey{{Key: fmt.Append(nil, i)}}}
 			req.Session = wire.DelaySession{ID: wire.UUID{1, i}, Sequence: 1}
-			conn.Go(req, new(brokerapi.CancelKeysResponse), func(error) {})
+			conn.Go(req, new(wire.CancelKeysResponse), func(error) {})
 		}
 		time.Sleep(2 * time.Second)
 		a.want("cancelled by another client", value(a.CancelDelaysByKey(a.ctx, "orders", []byte("paid")))(a), 1)

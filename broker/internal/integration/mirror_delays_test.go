@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func (s *site) schedule(text string, after time.Duration) (wire.DelayID, error) {
@@ -75,7 +76,7 @@ func TestReleaseAcrossSealAndFailback(t *testing.T) {
 			value(builder.Add(1, nil, []byte("x"), nil))(a)
 			buf := value(builder.Build())(a)
 			defer buf.Release()
-			return wire.CodeOf(a.callPeer(&wire.ReleaseRequest{Batch: buf.B}))
+			return wire.CodeOf(a.callPeer(&peer.ReleaseRequest{Batch: buf.B}))
 		}
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
@@ -98,7 +99,7 @@ func TestForceEndsAMoveThatCannotFinish(t *testing.T) {
 		b.startPromotion(40 * time.Second)
 		b.want("finding", value(b.Health(b.ctx))(b).Findings[0].Kind, "mirror_stalled")
 		m := b.status("dr")
-		late := &wire.ImportDelaysRequest{Mirror: "dr", Version: m.Version}
+		late := &peer.ImportDelaysRequest{Mirror: "dr", Version: m.Version}
 		b.must(meta.Metadata{}.CheckImport(b.Broker(1).Image(), late))
 		b.want("forced", value(b.PromoteMirror(b.ctx, "dr", true))(b).Forced, true)
 		b.fails(meta.Metadata{}.CheckImport(b.Broker(1).Image(), late), "another version")

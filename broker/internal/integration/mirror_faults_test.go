@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Records that were deleted before the topic was linked are no gap; later ones are.
@@ -71,10 +72,10 @@ func (s *site) awaitUpload(end wire.Offset) {
 
 // submit sends a command to the controller, as another broker does.
 func (s *site) submit(cmd coord.Command) error {
-	return s.callPeer(&wire.CommandRequest{Command: coord.AppendCommand(nil, cmd)})
+	return s.callPeer(&peer.CommandRequest{Command: coord.AppendCommand(nil, cmd)})
 }
 
-func (s *site) callPeer(req wire.Message) error { return s.askPeer(req, req.API().NewResponse()) }
+func (s *site) callPeer(req wire.Message) error { return s.askPeer(req, peer.NewResponse(req.API())) }
 
 func (s *site) askPeer(req, resp wire.Message) error {
 	return callAsPeer(s.Broker(int(s.Broker(1).Quorum().Leader.ID)), req, resp)

@@ -16,9 +16,9 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -125,8 +125,8 @@ func TestNativeWorkerThatNeverReads(t *testing.T) {
 		socket.stalled.Store(true)
 		ids := []wire.PartitionID{{Topic: cluster.Broker(1).Image().Topic("t").ID}}
 		for range records {
-			req := &brokerapi.QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: ids, MaxRecords: 1, MaxWaitMillis: 100}
-			conn.Go(req, new(brokerapi.QueueFetchResponse), func(error) {})
+			req := &wire.QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: ids, MaxRecords: 1, MaxWaitMillis: 100}
+			conn.Go(req, new(wire.QueueFetchResponse), func(error) {})
 			time.Sleep(200 * time.Millisecond)
 		}
 		if held := q.sample("teralog_response_memory_bytes"); held < size || held > 4*size {
@@ -153,14 +153,14 @@ func TestNativeWorkerNeedsItsRights(t *testing.T) {
 		s.makeQueue()
 		s.want(nil, drainQueue(s.admin, "orders", time.Minute, acceptJob))
 		s.want(nil, s.produce(s.admin, 3))
-		conn, resp := s.aliceConn(), new(brokerapi.QueueFetchResponse)
-		fetch := &brokerapi.QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: []wire.PartitionID{{Topic: s.orders}}, MaxRecords: 1}
-		join := &brokerapi.QueueHeartbeatRequest{Group: "g", Member: "m", Topics: []string{"orders"}}
-		for _, req := range []wire.Message{fetch, join, &brokerapi.QueueAckRequest{Session: 1}, &brokerapi.DescribeQueueRequest{Group: "g"}} {
-			s.want(wire.CodeDenied, conn.Do(ctx, req, brokerapi.NewResponse(req.API())))
+		conn, resp := s.aliceConn(), new(wire.QueueFetchResponse)
+		fetch := &wire.QueueFetchRequest{Group: "g", Member: "m", Session: 1, Add: []wire.PartitionID{{Topic: s.orders}}, MaxRecords: 1}
+		join := &wire.QueueHeartbeatRequest{Group: "g", Member: "m", Topics: []string{"orders"}}
+		for _, req := range []wire.Message{fetch, join, &wire.QueueAckRequest{Session: 1}, &wire.DescribeQueueRequest{Group: "g"}} {
+			s.want(wire.CodeDenied, conn.Do(ctx, req, peer.NewResponse(req.API())))
 		}
 		s.want(nil, s.admin.CreateACLs(ctx, aliceReadsQueue))
-		s.want(wire.CodeDenied, conn.Do(ctx, join, new(brokerapi.QueueHeartbeatResponse)))
+		s.want(wire.CodeDenied, conn.Do(ctx, join, new(wire.QueueHeartbeatResponse)))
 		s.want(nil, conn.Do(ctx, fetch, resp))
 		s.want(wire.CodeDenied, resp.Partitions[0].Code)
 		s.want(wire.CodeDenied, drainQueue(s.alice, "orders", time.Minute, acceptJob))

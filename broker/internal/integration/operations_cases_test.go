@@ -15,7 +15,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/internal/kafkaconfig"
@@ -228,7 +227,7 @@ func operationCases(x *subject) map[string]operationCase {
 			post("delays/cancel", `{"id":"`+x.delay.String()+`"}`),
 		}},
 		"delay.cancel-keys": {requests: []any{
-			&brokerapi.CancelKeysRequest{Txn: x.producer, Topic: x.id, Keys: []brokerapi.CancelledKey{{Key: []byte("k")}}},
+			&wire.CancelKeysRequest{Txn: x.producer, Topic: x.id, Keys: []wire.CancelledKey{{Key: []byte("k")}}},
 		}},
 		"delay.list": {requests: []any{
 			&wire.ListDelaysRequest{Topic: x.id},
@@ -264,14 +263,14 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.ShareAcknowledgeResponse](p.ShareAcknowledge, &p.ShareAcknowledgeRequest{Group: name, Member: "m",
 				SessionEpoch: -1, Topics: x.shareTopics(p.AcknowledgementBatch{Types: []int8{1}})}),
 		}},
-		"queue.describe": {requests: []any{&brokerapi.DescribeQueueRequest{Group: name}}},
-		"queue.join":     {requests: []any{&brokerapi.QueueHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}}},
+		"queue.describe": {requests: []any{&wire.DescribeQueueRequest{Group: name}}},
+		"queue.join":     {requests: []any{&wire.QueueHeartbeatRequest{Group: name, Member: "m", Epoch: 9, Topics: names}}},
 		"queue.fetch": {requests: []any{
-			&brokerapi.QueueFetchRequest{Group: name, Member: "m", Session: 1, MaxRecords: 1, Add: []wire.PartitionID{{Topic: x.id}}},
+			&wire.QueueFetchRequest{Group: name, Member: "m", Session: 1, MaxRecords: 1, Add: []wire.PartitionID{{Topic: x.id}}},
 		}},
 		"queue.acknowledge": {requests: []any{ // in the session of that fetch
-			&brokerapi.QueueAckRequest{Session: 1, Sets: []brokerapi.QueueAckSet{
-				{ID: wire.PartitionID{Topic: x.id}, Acks: []brokerapi.QueueAck{{Type: brokerapi.AckAccept}}},
+			&wire.QueueAckRequest{Session: 1, Sets: []wire.QueueAckSet{
+				{ID: wire.PartitionID{Topic: x.id}, Acks: []wire.QueueAck{{Type: wire.AckAccept}}},
 			}},
 		}},
 		"group.sync": {requests: []any{
@@ -398,8 +397,8 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/api/topic-groups" + query),
 		}},
 		"topic.settings": {requests: []any{describeConfigs(ofTopic, name)}},
-		"topic.batches":  {requests: []any{&brokerapi.RecentBatchesRequest{Topic: name}}},
-		"topic.backlogs": {requests: []any{&brokerapi.CheckBacklogsRequest{Topics: []string{name}}}},
+		"topic.batches":  {requests: []any{&wire.RecentBatchesRequest{Topic: name}}},
+		"topic.backlogs": {requests: []any{&wire.CheckBacklogsRequest{Topics: []string{name}}}},
 		"tier.describe":  {requests: []any{&wire.DescribeTierRequest{Topic: name}}},
 		"topic.create": {requests: []any{
 			&wire.CreateTopicRequest{Name: name + "b", Partitions: 1},
@@ -534,9 +533,9 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.APIVersionsResponse](p.APIVersions, &p.APIVersionsRequest{}),
 			viaKafka[p.SASLAuthenticateResponse](p.SASLAuthenticate, &p.SASLAuthenticateRequest{}),
 		}},
-		"user.delays":     {requests: []any{&brokerapi.UserDelaysRequest{User: name}}},
-		"logins.describe": {requests: []any{&brokerapi.LoginsRequest{}}},
-		"cluster.logins":  {requests: []any{&brokerapi.LoginsRequest{Action: brokerapi.LoginsOn}}},
+		"user.delays":     {requests: []any{&wire.UserDelaysRequest{User: name}}},
+		"logins.describe": {requests: []any{&wire.LoginsRequest{}}},
+		"cluster.logins":  {requests: []any{&wire.LoginsRequest{Action: wire.LoginsOn}}},
 		"user.list": {requests: []any{
 			&wire.ListUsersRequest{},
 			viaKafka[p.DescribeUsersResponse](p.DescribeUserSCRAMCredentials, &p.DescribeUsersRequest{}),

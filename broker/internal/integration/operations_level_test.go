@@ -9,9 +9,9 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The rows get a level that no cluster has, so no check in a service can stand in for the table's.
@@ -47,14 +47,14 @@ func TestPeerRowsHaveLevels(t *testing.T) {
 	withCluster(t, 1, func(r clusterRig) {
 		f := func(want wire.Code) {
 			r.t.Helper()
-			if err := callAsPeer(r.Broker(1), new(brokerapi.GiveWayRequest), new(brokerapi.GiveWayResponse)); wire.CodeOf(err) != want {
+			if err := callAsPeer(r.Broker(1), new(peer.GiveWayRequest), new(peer.GiveWayResponse)); wire.CodeOf(err) != want {
 				r.t.Errorf("got %v, want %v", err, want)
 			}
 		}
 		f(wire.CodeUnsupported)
 		r.ok(r.client.UpgradeCluster(r.t.Context(), false))
 		f(wire.CodeOK)
-		if err := r.Call(1, new(brokerapi.GiveWayRequest), new(brokerapi.GiveWayResponse)); wire.CodeOf(err) != wire.CodeUnsupported {
+		if err := r.Call(1, new(peer.GiveWayRequest), new(peer.GiveWayResponse)); wire.CodeOf(err) != wire.CodeUnsupported {
 			r.t.Errorf("a client got %v, want UNSUPPORTED", err)
 		}
 	}, func(_ *broker.Config, env *broker.Env) { env.Level = feature.SafeTopicDefaults - 1 })

@@ -28,9 +28,9 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -90,7 +90,7 @@ func (a *actor) send(request any) (denied bool, response string) {
 		return w.Code == http.StatusForbidden, w.Body.String()
 	}
 	req := request.(wire.Message)
-	resp := brokerapi.NewResponse(req.API())
+	resp := peer.NewResponse(req.API())
 	frame, err := a.native.DoBuf(a.t.Context(), req, resp)
 	if frame != nil {
 		defer frame.Release()

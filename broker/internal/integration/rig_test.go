@@ -5,6 +5,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -24,5 +25,5 @@ func callAsPeer(b *broker.Broker, req, resp wire.Message) error {
 
 // submitCommand commits a command without the checks of a listener.
 func submitCommand(controller *broker.Broker, cmd coord.Command) error {
-	return callAsPeer(controller, &wire.CommandRequest{Command: coord.AppendCommand(nil, cmd)}, new(wire.CommandResponse))
+	return callAsPeer(controller, &peer.CommandRequest{Command: coord.AppendCommand(nil, cmd)}, new(peer.CommandResponse))
 }

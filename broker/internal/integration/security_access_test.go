@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -123,13 +124,13 @@ func TestSecurityPeerCertificates(t *testing.T) {
 				return err
 			}
 			defer conn.Close()
-			return conn.Do(t.Context(), req, req.API().NewResponse())
+			return conn.Do(t.Context(), req, peer.NewResponse(req.API()))
 		}
-		introduce := wire.APIIntroduce.NewRequest()
+		introduce := peer.NewRequest(peer.APIIntroduce)
 		if err := call(pairs[2], 1, introduce); err != nil {
 			t.Error(err)
 		}
-		wantError(call(pairs[2], 1, &wire.ReplicaFetchRequest{Replica: 3}), "node 2 cannot act as node 3")
+		wantError(call(pairs[2], 1, &peer.ReplicaFetchRequest{Replica: 3}), "node 2 cannot act as node 3")
 		wantError(call(pairs[2], 3, introduce), "belongs to node 1, not node 3")
 		if call(issue(), 1, introduce) == nil || call(issue(2, 3), 1, introduce) == nil {
 			t.Error("a certificate that names no single node was accepted")

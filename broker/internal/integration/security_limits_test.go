@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -103,10 +104,10 @@ func TestSecurityOnEveryListener(t *testing.T) {
 		for _, addr := range []string{"broker:1", "broker:3"} {
 			f(addr, rpc.DialOptions{}, wire.CodeUnauthenticated)
 			conn := f(addr, rpc.DialOptions{Credentials: &wire.Credentials{User: "admin", Password: canary}}, nil)
-			for _, api := range []wire.API{wire.APICommand, wire.APIReplicaFetch, wire.APIWriteMarkers, wire.APIBrokerHeartbeat, wire.APIPullMetadata} {
-				s.want(wire.CodeUnsupported, conn.Do(t.Context(), api.NewRequest(), api.NewResponse()))
+			for _, api := range []wire.API{peer.APICommand, peer.APIReplicaFetch, peer.APIWriteMarkers, peer.APIBrokerHeartbeat, peer.APIPullMetadata} {
+				s.want(wire.CodeUnsupported, conn.Do(t.Context(), peer.NewRequest(api), peer.NewResponse(api)))
 			}
-			s.want(wire.CodeUnsupported, conn.Do(t.Context(), &wire.RaftRequest{Answer: true}, wire.APIRaft.NewResponse()))
+			s.want(wire.CodeUnsupported, conn.Do(t.Context(), &peer.RaftRequest{Answer: true}, peer.NewResponse(peer.APIRaft)))
 			again := &wire.AuthenticateRequest{Mechanism: wire.SCRAMSHA256, Message: "n,,n=alice,r=x"}
 			s.want(wire.CodeUnauthenticated, conn.Do(t.Context(), again, &wire.AuthenticateResponse{}))
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -243,7 +244,7 @@ func TestEmbeddedCallsWaitForTheirAuditEvents(t *testing.T) {
 				continue
 			}
 			try := func(when string, want bool) {
-				resp, done := req.API().NewResponse(), make(chan bool, 1)
+				resp, done := peer.NewResponse(req.API()), make(chan bool, 1)
 				rpc.CallLocal(s.Broker(1).ServeCall, req, resp, func(_ *mem.Buf, err error) {
 					done <- err == nil && strings.Contains(fmt.Sprintf("%+v", resp), r.served)
 				})

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 )
 
-// These actions and their JSON keys were released. A new request gets a message in package brokerapi instead.
+// These actions and their JSON keys were released. A new request gets a message in package wire or peer instead.
 func TestMirrorCutHasNoNewActions(t *testing.T) {
 	const address = "Mirror Version Epoch"
 	want := map[uint8]string{

@@ -12,9 +12,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -117,8 +117,8 @@ func TestWhatHasNoRuleIsDenied(t *testing.T) {
 		}
 	}
 	for _, req := range []wire.Message{
-		&brokerapi.ChangesRequest{}, &brokerapi.ChangesRequest{Relay: true}, &brokerapi.FlushTxnRequest{},
-		&wire.IntroduceRequest{}, &wire.ManageRequest{Action: "new"}, &wire.ManageRequest{Action: manageapi.Overview},
+		&peer.ChangesRequest{}, &peer.ChangesRequest{Relay: true}, &peer.FlushTxnRequest{},
+		&peer.IntroduceRequest{}, &wire.ManageRequest{Action: "new"}, &wire.ManageRequest{Action: manageapi.Overview},
 		backupapi.Request{Action: "new"}.Message(), &wire.AlterMirrorRequest{Action: 99},
 		&wire.AlterTopicRequest{Action: 99}, &wire.AlterClusterRequest{Action: 99}, &wire.AlterUserRequest{Action: 99},
 	} {
@@ -189,7 +189,7 @@ func TestDescribeOmitsValues(t *testing.T) {
 
 func TestPeerSpeaksOnlyForItself(t *testing.T) {
 	for node, want := range map[wire.NodeID]wire.Code{2: wire.CodeOK, 3: wire.CodeDenied} {
-		if err := AuthorizePeer(node, call(&wire.ReplicaFetchRequest{Replica: 2})); wire.CodeOf(err) != want {
+		if err := AuthorizePeer(node, call(&peer.ReplicaFetchRequest{Replica: 2})); wire.CodeOf(err) != want {
 			t.Errorf("node %d: %v", node, err)
 		}
 	}

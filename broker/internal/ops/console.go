@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Brokers is the response of /api/brokers.
@@ -81,11 +82,11 @@ func (c *Call) LocalReplica(id wire.PartitionID) (queued int, queuedBytes int64,
 
 // Backlog measures all that the first partition of a topic holds.
 func (c *Call) Backlog(t *coord.Topic) wire.PartitionLag {
-	var resp wire.PartitionLagResponse
+	var resp peer.PartitionLagResponse
 	err := c.need("topic.describe", topic, t.Name)
 	if err == nil {
 		start := wire.GroupOffset{ID: wire.PartitionID{Topic: t.ID}, Offset: -1}
-		err = c.askLeader(t, 0, &wire.PartitionLagRequest{Offsets: []wire.GroupOffset{start}}, &resp)
+		err = c.askLeader(t, 0, &peer.PartitionLagRequest{Offsets: []wire.GroupOffset{start}}, &resp)
 	}
 	if len(resp.Partitions) == 1 {
 		return resp.Partitions[0]

@@ -11,9 +11,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var groupOps = []*Operation{
@@ -212,6 +212,6 @@ func (h groupHandlers) delete(_ *admission.Caller, req *wire.DeleteGroupRequest,
 	}
 }
 
-func (h groupHandlers) exchangeBacklog(req *brokerapi.BacklogRequest, reply Reply) {
-	h.groups.ExchangeBacklog(req, func(resp *brokerapi.BacklogResponse, err error) { reply(resp, err) })
+func (h groupHandlers) exchangeBacklog(req *peer.BacklogRequest, reply Reply) {
+	h.groups.ExchangeBacklog(req, func(resp *peer.BacklogResponse, err error) { reply(resp, err) })
 }

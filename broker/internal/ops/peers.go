@@ -12,10 +12,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
 	"github.com/teralog/teralog/broker/internal/security/audit"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // PeerTable holds the services' operations on the peer listener, to which no quota or ACL
@@ -23,7 +23,7 @@ import (
 var PeerTable = []*Operation{
 	{Name: "peer.fetch", native: byListener(wire.APIFetch)},
 	{Name: "peer.offsets", native: byListener(wire.APIListOffsets)},
-	{Name: "peer.lag", native: byListener(wire.APIPartitionLag)},
+	{Name: "peer.lag", native: byListener(peer.APIPartitionLag)},
 	{Name: "peer.flush-audit", native: byListener(wire.APIReadAudit)},
 	{Name: "peer.audit.copy", native: viaPeer(trail, (*audit.Trail).StoreCopies)},
 	{Name: "peer.audit.resend", native: viaPeer(trail, (*audit.Trail).ReplaceCopy)},
@@ -113,19 +113,19 @@ func commitMirrored(s *Services, _ *admission.Caller, req *wire.OffsetCommitRequ
 	s.Node.Barrier(func(err error) { s.resume(err, reply, func() { groups(s).commitMirrored(req, reply) }) })
 }
 
-func serveSizes(s *Services, _ *admission.Caller, req *brokerapi.SizesRequest, reply Reply) {
+func serveSizes(s *Services, _ *admission.Caller, req *peer.SizesRequest, reply Reply) {
 	reply(s.Tenants.Sizes(req), nil)
 }
 
-func (h groupHandlers) slowestReaders(req *brokerapi.SlowestReadersRequest, reply Reply) {
-	h.groups.SlowestReaders(req, func(resp *brokerapi.SlowestReadersResponse, err error) { reply(resp, err) })
+func (h groupHandlers) slowestReaders(req *peer.SlowestReadersRequest, reply Reply) {
+	h.groups.SlowestReaders(req, func(resp *peer.SlowestReadersResponse, err error) { reply(resp, err) })
 }
 
-func giveWay(s *Services, _ *admission.Caller, req *brokerapi.GiveWayRequest, reply Reply) {
+func giveWay(s *Services, _ *admission.Caller, req *peer.GiveWayRequest, reply Reply) {
 	s.Backlogs.Waits.GiveWay(req.Partitions)
-	reply(&brokerapi.GiveWayResponse{}, nil)
+	reply(&peer.GiveWayResponse{}, nil)
 }
 
-func serveChanges(s *Services, _ *admission.Caller, req *brokerapi.ChangesRequest, reply Reply) {
-	s.Coordinators.Changes.Serve(req, func(resp *brokerapi.ChangesResponse) { reply(resp, nil) })
+func serveChanges(s *Services, _ *admission.Caller, req *peer.ChangesRequest, reply Reply) {
+	s.Coordinators.Changes.Serve(req, func(resp *peer.ChangesResponse) { reply(resp, nil) })
 }

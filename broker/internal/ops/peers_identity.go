@@ -4,16 +4,17 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
 // AuthorizePeer checks that a request on the peer listener speaks only for the node that
 // the connection's certificate names.
 func AuthorizePeer(node wire.NodeID, call *rpc.Call) error {
-	if call.API != wire.APIRaft && call.API != wire.APIReplicaFetch && call.API != wire.APICommand {
+	if call.API != peer.APIRaft && call.API != peer.APIReplicaFetch && call.API != peer.APICommand {
 		return nil
 	}
-	req := call.API.NewRequest()
+	req := peer.NewRequest(call.API)
 	if err := call.Decode(req); err != nil {
 		return err
 	}
@@ -29,15 +30,15 @@ func AuthorizePeer(node wire.NodeID, call *rpc.Call) error {
 // refuse whatever does not decode.
 func senders(req wire.Message) (nodes []wire.NodeID) {
 	switch r := req.(type) {
-	case *wire.ReplicaFetchRequest:
+	case *peer.ReplicaFetchRequest:
 		return append(nodes, r.Replica)
-	case *wire.RaftRequest:
+	case *peer.RaftRequest:
 		for _, b := range r.Messages {
 			if m, err := raft.DecodeMessage(b); err == nil {
 				nodes = append(nodes, wire.NodeID(m.From.ID))
 			}
 		}
-	case *wire.CommandRequest:
+	case *peer.CommandRequest:
 		cmd, _ := coord.ReadCommand(r.Command)
 		if node := commandSender(cmd); node != wire.NoNode {
 			return append(nodes, node)

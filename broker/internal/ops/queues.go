@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/share"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,22 +18,22 @@ const waitingInterval = 250 * time.Millisecond
 // queueOps offer share groups in the native protocol.
 var queueOps = []*Operation{
 	{Name: "queue.describe", Needs: Rights{Group: read}, native: handle(describeQueue),
-		check: on(func(c *check, r *brokerapi.DescribeQueueRequest) { c.need(groupID, r.Group) })},
+		check: on(func(c *check, r *wire.DescribeQueueRequest) { c.need(groupID, r.Group) })},
 	{Name: "queue.join", Needs: Rights{Group: read, Topic: read},
 		native: handle(heartbeatQueue), check: on(checkQueueHeartbeat)},
-	{Name: "queue.fetch", Needs: shareFetchOp.Needs, native: byListener(brokerapi.APIQueueFetch), check: checkedLater},
-	{Name: "queue.acknowledge", Needs: shareFetchOp.Needs, native: byListener(brokerapi.APIQueueAck), check: checkedLater},
+	{Name: "queue.fetch", Needs: shareFetchOp.Needs, native: byListener(wire.APIQueueFetch), check: checkedLater},
+	{Name: "queue.acknowledge", Needs: shareFetchOp.Needs, native: byListener(wire.APIQueueAck), check: checkedLater},
 }
 
-func checkQueueHeartbeat(c *check, req *brokerapi.QueueHeartbeatRequest) {
+func checkQueueHeartbeat(c *check, req *wire.QueueHeartbeatRequest) {
 	c.need(groupID, req.Group)
 	for _, name := range req.Topics {
 		c.need(topic, name)
 	}
 }
 
-func queueRules(s group.ShareSettings) brokerapi.QueueRules {
-	rules := brokerapi.QueueRules{ByKey: s.ByKey, Renew: s.Renew, ReadCommitted: s.ReadCommitted,
+func queueRules(s group.ShareSettings) wire.QueueRules {
+	rules := wire.QueueRules{ByKey: s.ByKey, Renew: s.Renew, ReadCommitted: s.ReadCommitted,
 		MaxDeliveries: int32(s.MaxDeliveries)}
 	for _, wait := range s.Backoff {
 		rules.BackoffMillis = append(rules.BackoffMillis, int32(wait.Milliseconds()))
@@ -42,9 +41,9 @@ func queueRules(s group.ShareSettings) brokerapi.QueueRules {
 	return rules
 }
 
-func describeQueue(s *Services, _ *admission.Caller, req *brokerapi.DescribeQueueRequest, reply Reply) {
+func describeQueue(s *Services, _ *admission.Caller, req *wire.DescribeQueueRequest, reply Reply) {
 	s.Coordinators.Groups.IsQueue(req.Group, func(isQueue bool, err error) {
-		resp := &brokerapi.DescribeQueueResponse{IsQueue: isQueue}
+		resp := &wire.DescribeQueueResponse{IsQueue: isQueue}
 		if isQueue {
 			resp.Rules = queueRules(group.SettingsOf(s.Node.Image(), req.Group).Share())
 		}
@@ -52,7 +51,7 @@ func describeQueue(s *Services, _ *admission.Caller, req *brokerapi.DescribeQueu
 	})
 }
 
-func heartbeatQueue(s *Services, who *admission.Caller, req *brokerapi.QueueHeartbeatRequest, reply Reply) {
+func heartbeatQueue(s *Services, who *admission.Caller, req *wire.QueueHeartbeatRequest, reply Reply) {
 	settings := group.SettingsOf(s.Node.Image(), req.Group).Share()
 	beat := kafkagroup.ShareHeartbeat{Group: req.Group, Member: req.Member, Epoch: req.Epoch, Client: req.Client, SessionTimeout: settings.Session}
 	beat.Native = true
@@ -61,7 +60,7 @@ func heartbeatQueue(s *Services, who *admission.Caller, req *brokerapi.QueueHear
 		beat.Topics = req.Topics
 	}
 	s.Coordinators.Groups.HeartbeatShare(beat, func(r kafkagroup.HeartbeatResult, err error) {
-		resp := &brokerapi.QueueHeartbeatResponse{Epoch: r.Epoch, Rules: queueRules(settings), HasAssignment: r.HasAssignment}
+		resp := &wire.QueueHeartbeatResponse{Epoch: r.Epoch, Rules: queueRules(settings), HasAssignment: r.HasAssignment}
 		interval := settings.Interval
 		if r.Waiting {
 			interval = min(interval, waitingInterval)

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -36,7 +35,7 @@ func (s *Services) encodeShares(who *admission.Caller, resp *share.Response, idl
 	if who.AddUnread(0) > maxUnreadQueueBytes {
 		return none, errQueueMemory
 	}
-	out := &brokerapi.QueueFetchResponse{LockMillis: uint32(resp.Lock.Milliseconds()), IdleMillis: idle.Milliseconds(), Reclaimed: resp.Reclaimed}
+	out := &wire.QueueFetchResponse{LockMillis: uint32(resp.Lock.Milliseconds()), IdleMillis: idle.Milliseconds(), Reclaimed: resp.Reclaimed}
 	estimate := 0
 	for _, d := range resp.Deliveries {
 		for _, p := range d.Picks {
@@ -46,7 +45,7 @@ func (s *Services) encodeShares(who *admission.Caller, resp *share.Response, idl
 		if err != nil {
 			return none, err
 		}
-		out.Partitions = append(out.Partitions, brokerapi.QueuePartition{ID: d.ID, Code: wire.CodeOf(d.Err), Redriven: d.Redriven, Records: records})
+		out.Partitions = append(out.Partitions, wire.QueuePartition{ID: d.ID, Code: wire.CodeOf(d.Err), Redriven: d.Redriven, Records: records})
 	}
 	body := out.AppendTo(make([]byte, 0, estimate), 0)
 	size := int64(len(body))
@@ -70,26 +69,26 @@ func (s *Services) EndShareSession(group string, session state.Holder) {
 	s.Coordinators.Shares.Disconnect(group, session)
 }
 
-func queueRecords(picks []queue.Pick) ([]brokerapi.QueueRecord, error) {
-	records := make([]brokerapi.QueueRecord, len(picks))
+func queueRecords(picks []queue.Pick) ([]wire.QueueRecord, error) {
+	records := make([]wire.QueueRecord, len(picks))
 	err := queue.Visit(picks, func(i int, r *wire.Record) error {
 		p := picks[i]
-		keep := func(b []byte) brokerapi.NullableBytes {
+		keep := func(b []byte) wire.NullableBytes {
 			if p.Batch.Stored.Codec() != wire.None { // b is in the decoder's buffer
 				b = bytes.Clone(b)
 			}
-			return brokerapi.NullableBytes{Null: b == nil, Bytes: b}
+			return wire.NullableBytes{Null: b == nil, Bytes: b}
 		}
 		omitted := len(p.Bytes()) > wire.MaxBatchBytes // only compression can have stored it
 		if omitted {
 			r = &wire.Record{Time: r.Time}
 		}
-		records[i] = brokerapi.QueueRecord{
+		records[i] = wire.QueueRecord{
 			Offset: p.Label(), Time: r.Time, AppendTime: p.Batch.Stored.AppendTime(), LeaderEpoch: p.Batch.Stored.LeaderEpoch(),
 			Deliveries: int32(p.Deliveries), Inherited: p.Inherited, Omitted: omitted, Key: keep(r.Key), Value: keep(r.Value),
 		}
 		for _, h := range r.Headers {
-			records[i].Headers = append(records[i].Headers, brokerapi.QueueHeader{Key: keep(h.Key), Value: keep(h.Value)})
+			records[i].Headers = append(records[i].Headers, wire.QueueHeader{Key: keep(h.Key), Value: keep(h.Value)})
 		}
 		return nil
 	})

@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
@@ -91,7 +90,7 @@ func cancelDelay(s *Services, who *admission.Caller, req *wire.CancelDelayReques
 }
 
 // cancelKeys audits the number of records in place of the keys, which only the topic's readers may see.
-func cancelKeys(s *Services, who *admission.Caller, req *brokerapi.CancelKeysRequest, reply Reply) {
+func cancelKeys(s *Services, who *admission.Caller, req *wire.CancelKeysRequest, reply Reply) {
 	s.Data.Announce(who, s.Node.Image().TopicByID(req.Topic), func(err error) { reply(nil, err) }, func(end func()) {
 		delays(s).CancelKeys(who, req, func(resp wire.Message, err error) {
 			what := "by-key"
@@ -99,7 +98,7 @@ func cancelKeys(s *Services, who *admission.Caller, req *brokerapi.CancelKeysReq
 				what = "by-key-in-txn"
 			}
 			if err == nil {
-				what = fmt.Sprintf("%s:%d", what, resp.(*brokerapi.CancelKeysResponse).Cancelled)
+				what = fmt.Sprintf("%s:%d", what, resp.(*wire.CancelKeysResponse).Cancelled)
 			}
 			auditCancellation(s, who, s.Node.Image().TopicByID(req.Topic), what, err)
 			end()
@@ -118,7 +117,7 @@ func auditCancellation(s *Services, who *admission.Caller, t *coord.Topic, what 
 	}
 }
 
-func checkCancelKeys(c *check, req *brokerapi.CancelKeysRequest) {
+func checkCancelKeys(c *check, req *wire.CancelKeysRequest) {
 	if req.Txn.TxnID != "" {
 		c.need(txnID, req.Txn.TxnID)
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
@@ -29,10 +28,10 @@ var securityOps = []*Operation{
 	{Name: "user.delays", Needs: Rights{Cluster: alter}, native: via(delays, (*coordinators.Delays).CountOfUser)},
 
 	{Name: "logins.describe", Needs: Rights{Cluster: describe}, Level: feature.RequiredLogins, subject: "`cluster logins`",
-		native: via(accounts, (*security.Service).DescribeLogins), actions: []any{brokerapi.LoginsDescribe}},
+		native: via(accounts, (*security.Service).DescribeLogins), actions: []any{wire.LoginsDescribe}},
 	{Name: "cluster.logins", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "cluster.logins",
 		Level: feature.RequiredLogins, subject: "`cluster logins`", tables: []string{auth.RequiredTable},
-		native: via(accounts, (*security.Service).AlterLogins), actions: []any{brokerapi.LoginsOn, brokerapi.LoginsOff}},
+		native: via(accounts, (*security.Service).AlterLogins), actions: []any{wire.LoginsOn, wire.LoginsOff}},
 
 	{Name: "acl.list", Needs: Rights{Cluster: describe}, Kafka: keys{protocol.DescribeACLs},
 		HTTP: routes{"/api/access"}, native: via(accounts, (*security.Service).ListACLs)},

@@ -10,7 +10,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -161,7 +160,7 @@ func actionOf(req wire.Message) (any, error) {
 		return r.Action, nil
 	case *wire.AlterMirrorRequest:
 		return r.Action, nil
-	case *brokerapi.LoginsRequest:
+	case *wire.LoginsRequest:
 		return r.Action, nil
 	case *wire.BackupRequest:
 		body, err := backupapi.Parse(r)

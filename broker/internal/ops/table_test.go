@@ -50,7 +50,7 @@ func TestIncompleteRowStopsTheProgram(t *testing.T) {
 	}
 }
 
-// These actions were released. A new request gets a message in package brokerapi instead.
+// These actions were released. A new request gets a message in package wire or peer instead.
 func TestManageHasNoNewActions(t *testing.T) {
 	f := func(listener string, rows map[selector]*Operation, want string) {
 		t.Helper()

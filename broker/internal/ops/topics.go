@@ -9,7 +9,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backlog"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -31,7 +30,7 @@ var topicOps = []*Operation{
 	{Name: "topic.backlogs", Needs: Rights{Topic: describe},
 		native: via(backlogs, (*backlog.Service).Explain), check: on(checkBacklogs)},
 	{Name: "topic.batches", Needs: Rights{Topic: describe}, native: via(logs, (*admin.Logs).RecentBatches),
-		check: on(func(c *check, r *brokerapi.RecentBatchesRequest) { c.need(topic, r.Topic) })},
+		check: on(func(c *check, r *wire.RecentBatchesRequest) { c.need(topic, r.Topic) })},
 	{Name: "tier.describe", Needs: Rights{Topic: describe}, native: via(logs, (*admin.Logs).DescribeTier),
 		check: on(func(c *check, r *wire.DescribeTierRequest) { c.need(topic, r.Topic) })},
 
@@ -106,7 +105,7 @@ func checkDescribeTopics(c *check, req *wire.DescribeTopicsRequest) {
 func backlogs(s *Services) *backlog.Service { return s.Backlogs }
 
 // checkBacklogs needs no right on the groups; see needBacklogGroups.
-func checkBacklogs(c *check, req *brokerapi.CheckBacklogsRequest) {
+func checkBacklogs(c *check, req *wire.CheckBacklogsRequest) {
 	for _, name := range req.Topics {
 		c.need(topic, name)
 	}

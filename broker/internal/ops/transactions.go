@@ -11,9 +11,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var txnOps = []*Operation{
@@ -100,20 +100,20 @@ func (h txnHandlers) abort(_ *admission.Caller, req *wire.AbortTxnRequest, reply
 	h.txns.Abort(req.Producer, func(err error) { reply(&wire.AbortTxnResponse{}, err) })
 }
 
-func (h txnHandlers) join(req *wire.JoinTxnRequest, reply Reply) {
-	h.txns.Join(*req, func(resp wire.JoinTxnResponse, err error) { reply(&resp, err) })
+func (h txnHandlers) join(req *peer.JoinTxnRequest, reply Reply) {
+	h.txns.Join(*req, func(resp peer.JoinTxnResponse, err error) { reply(&resp, err) })
 }
 
-func (h txnHandlers) flush(req *brokerapi.FlushTxnRequest, reply Reply) {
-	h.txns.Participant.Flush(req.Producer, req.Partitions, func(flushed []brokerapi.LedPartition) { reply(&brokerapi.FlushTxnResponse{Done: flushed}, nil) })
+func (h txnHandlers) flush(req *peer.FlushTxnRequest, reply Reply) {
+	h.txns.Participant.Flush(req.Producer, req.Partitions, func(flushed []peer.LedPartition) { reply(&peer.FlushTxnResponse{Done: flushed}, nil) })
 }
 
-func (h txnHandlers) writeMarkers(req *wire.WriteMarkersRequest, reply Reply) {
-	h.txns.Participant.WriteMarkers(req.Marker, req.Partitions, func(marked []wire.PartitionID) { reply(&wire.WriteMarkersResponse{Done: marked}, nil) })
+func (h txnHandlers) writeMarkers(req *peer.WriteMarkersRequest, reply Reply) {
+	h.txns.Participant.WriteMarkers(req.Marker, req.Partitions, func(marked []wire.PartitionID) { reply(&peer.WriteMarkersResponse{Done: marked}, nil) })
 }
 
-func (h txnHandlers) resolve(req *wire.ResolveTxnRequest, reply Reply) {
-	h.txns.Resolve(*req, func(resp wire.ResolveTxnResponse, err error) { reply(&resp, err) })
+func (h txnHandlers) resolve(req *peer.ResolveTxnRequest, reply Reply) {
+	h.txns.Resolve(*req, func(resp peer.ResolveTxnResponse, err error) { reply(&resp, err) })
 }
 
 func (h txnHandlers) listForPeer(req *wire.ListTxnsRequest, reply Reply) {

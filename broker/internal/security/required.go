@@ -14,7 +14,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/wire"
 )
@@ -149,16 +148,16 @@ func ProbeLogins(r *health.Report, image *coord.Image) {
 }
 
 // DescribeLogins says whether the cluster requires logins.
-func (s *Service) DescribeLogins(_ *admission.Caller, _ *brokerapi.LoginsRequest, reply func(wire.Message, error)) {
+func (s *Service) DescribeLogins(_ *admission.Caller, _ *wire.LoginsRequest, reply func(wire.Message, error)) {
 	s.answer(reply, func(image *coord.Image) (wire.Message, error) { return describeLogins(image), nil })
 }
 
-func describeLogins(image *coord.Image) *brokerapi.LoginsResponse {
-	return &brokerapi.LoginsResponse{Required: auth.Required(image), Open: undeclared(image, 0)}
+func describeLogins(image *coord.Image) *wire.LoginsResponse {
+	return &wire.LoginsResponse{Required: auth.Required(image), Open: undeclared(image, 0)}
 }
 
 // AlterLogins makes the cluster require logins, or lets its brokers restart without them.
-func (s *Service) AlterLogins(who *admission.Caller, req *brokerapi.LoginsRequest, reply func(wire.Message, error)) {
+func (s *Service) AlterLogins(who *admission.Caller, req *wire.LoginsRequest, reply func(wire.Message, error)) {
 	fail := func(err error) { reply(nil, err) }
 	s.withCurrent(fail, func(image *coord.Image) {
 		if image.Applied(req.Request) {
@@ -166,7 +165,7 @@ func (s *Service) AlterLogins(who *admission.Caller, req *brokerapi.LoginsReques
 			return
 		}
 		state, check := auth.LoginsOff, s.checkLoginsOff
-		if req.Action == brokerapi.LoginsOn {
+		if req.Action == wire.LoginsOn {
 			state, check = auth.LoginsOn, checkLoginsOn
 		}
 		if err := check(image); err != nil {

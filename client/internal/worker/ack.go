@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,24 +19,24 @@ func (w *worker) maybeAcknowledge(s *session) {
 		w.endSession(s)
 	default:
 		s.closing = true
-		req := &brokerapi.QueueAckRequest{Session: s.number, Close: true}
-		w.send(s, &s.ack, req, new(brokerapi.QueueAckResponse), func() { w.endSession(s) })
+		req := &wire.QueueAckRequest{Session: s.number, Close: true}
+		w.send(s, &s.ack, req, new(wire.QueueAckResponse), func() { w.endSession(s) })
 	}
 }
 
 func (w *worker) acknowledge(s *session) {
-	jobs := slices.Clone(s.due[:min(len(s.due), brokerapi.MaxQueueRecords)])
+	jobs := slices.Clone(s.due[:min(len(s.due), wire.MaxQueueRecords)])
 	s.due = append(s.due[len(jobs):], jobs...) // or those that keep failing would hold up the rest
 	slices.SortFunc(jobs, func(a, b *job) int {
 		return cmp.Or(cmp.Compare(a.ID.Topic, b.ID.Topic), cmp.Compare(a.ID.Partition, b.ID.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
-	req, resp := &brokerapi.QueueAckRequest{Session: s.number}, new(brokerapi.QueueAckResponse)
+	req, resp := &wire.QueueAckRequest{Session: s.number}, new(wire.QueueAckResponse)
 	for i, j := range jobs {
 		if i == 0 || j.ID != jobs[i-1].ID || j.alone || jobs[i-1].alone {
-			req.Sets = append(req.Sets, brokerapi.QueueAckSet{ID: j.ID})
+			req.Sets = append(req.Sets, wire.QueueAckSet{ID: j.ID})
 		}
 		set := &req.Sets[len(req.Sets)-1]
-		set.Acks = append(set.Acks, brokerapi.QueueAck{Offset: j.Offset, Type: cmp.Or(j.outcome, brokerapi.AckRenew), Reason: j.reason})
+		set.Acks = append(set.Acks, wire.QueueAck{Offset: j.Offset, Type: cmp.Or(j.outcome, wire.AckRenew), Reason: j.reason})
 		j.sent = j.outcome != 0
 	}
 	w.send(s, &s.ack, req, resp, func() {

@@ -3,13 +3,13 @@ package worker
 import (
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire"
 )
 
 const (
 	// A worker fetches ahead what it expects to start within lookAhead, up to maxAhead records.
 	lookAhead = 25 * time.Millisecond
-	maxAhead  = brokerapi.MaxQueueRecords
+	maxAhead  = wire.MaxQueueRecords
 	// maxBuffered is how long a record may wait to start before it goes back to the other workers.
 	maxBuffered = 100 * time.Millisecond
 )
@@ -59,7 +59,7 @@ func (w *worker) dismiss(j *job) bool {
 	switch {
 	case j.dropped:
 	case w.stopping() || w.now.Sub(j.arrived) > maxBuffered:
-		j.finish(brokerapi.AckGiveBack, "")
+		j.finish(wire.AckGiveBack, "")
 		w.pace = max(w.pace, maxBuffered)
 	default:
 		return false
@@ -181,9 +181,9 @@ func (w *worker) attempted(j *job, err error, interrupted bool) {
 	case j.dropped:
 		delete(w.unlocked, j.position())
 	case err == nil:
-		j.finish(brokerapi.AckAccept, "")
+		j.finish(wire.AckAccept, "")
 	case interrupted:
-		j.finish(brokerapi.AckGiveBack, "")
+		j.finish(wire.AckGiveBack, "")
 	default:
 		j.finish(w.Host.Failed(&j.Record, w.view.Rules, err))
 	}

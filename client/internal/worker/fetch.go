@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -59,7 +58,7 @@ func (w *worker) startFetches() {
 func (w *worker) fetch(s *session, records int, wait time.Duration) {
 	w.lastFetch++
 	s.turn, s.rerouted, s.fetch.wait = w.lastFetch, false, max(wait-longPoll, 0)
-	req, resp := w.newFetch(s, w.assigned[s.node], records, wait), new(brokerapi.QueueFetchResponse)
+	req, resp := w.newFetch(s, w.assigned[s.node], records, wait), new(wire.QueueFetchResponse)
 	w.send(s, &s.fetch, req, resp, func() {
 		s.dry, s.poll = w.fetched(s, req, resp) == 0, longPoll
 		if s.dry && len(resp.Partitions) == 0 {
@@ -74,8 +73,8 @@ func (w *worker) maybeInterrupt(s *session) {
 	if !s.idle() || !s.interrupt.ready(w.now) || !w.stopping() && !s.rerouted && len(s.orphans) == 0 {
 		return
 	}
-	req := &brokerapi.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number, MaxRecords: 1, Reclaim: true}
-	resp := new(brokerapi.QueueFetchResponse)
+	req := &wire.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number, MaxRecords: 1, Reclaim: true}
+	resp := new(wire.QueueFetchResponse)
 	s.interrupt.notBefore = w.now.Add(tickInterval)
 	w.send(s, &s.interrupt, req, resp, func() { w.fetched(s, req, resp) })
 }
@@ -86,7 +85,7 @@ func (w *worker) reclaim(s *session) {
 	for _, j := range orphans {
 		partitions = append(partitions, j.ID)
 	}
-	req, resp := w.newFetch(s, partitions, brokerapi.MaxQueueRecords, retryPause), new(brokerapi.QueueFetchResponse)
+	req, resp := w.newFetch(s, partitions, wire.MaxQueueRecords, retryPause), new(wire.QueueFetchResponse)
 	req.Reclaim, s.reserved, s.fetch.wait = true, 0, 0
 	w.send(s, &s.fetch, req, resp, func() {
 		if w.fetched(s, req, resp) == 0 {
@@ -101,8 +100,8 @@ func (w *worker) reclaim(s *session) {
 }
 
 // newFetch returns a request that makes partitions those of the session.
-func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int, wait time.Duration) *brokerapi.QueueFetchRequest {
-	req := &brokerapi.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number,
+func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int, wait time.Duration) *wire.QueueFetchRequest {
+	req := &wire.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number,
 		MaxRecords: uint32(records), MaxWaitMillis: uint32(wait.Milliseconds())}
 	wanted := make(map[wire.PartitionID]bool, len(partitions))
 	for _, id := range partitions {
@@ -121,7 +120,7 @@ func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int
 	return req
 }
 
-func (w *worker) fetched(s *session, req *brokerapi.QueueFetchRequest, resp *brokerapi.QueueFetchResponse) (records int) {
+func (w *worker) fetched(s *session, req *wire.QueueFetchRequest, resp *wire.QueueFetchResponse) (records int) {
 	w.responses++
 	for _, id := range req.Add {
 		s.partitions[id] = true

@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -123,7 +122,7 @@ func (w *worker) drop(j *job) {
 
 // abandon is drop for a job whose outcome has not reached the broker.
 func (w *worker) abandon(j *job) {
-	if w.stopping() && j.outcome != 0 && j.outcome != brokerapi.AckGiveBack {
+	if w.stopping() && j.outcome != 0 && j.outcome != wire.AckGiveBack {
 		w.unacknowledged++
 	}
 	w.drop(j)

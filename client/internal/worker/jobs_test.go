@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -18,8 +17,8 @@ type idleHost struct{ Host }
 
 func (idleHost) Handle(context.Context, []Record, func([]error)) {}
 
-func (idleHost) Failed(*Record, brokerapi.QueueRules, error) (uint8, string) {
-	return brokerapi.AckRelease, ""
+func (idleHost) Failed(*Record, wire.QueueRules, error) (uint8, string) {
+	return wire.AckRelease, ""
 }
 
 func newIdleWorker(t *testing.T, workers, maxBatch int) *worker {
@@ -38,7 +37,7 @@ func withRunningJob(t *testing.T) (*worker, *job) {
 
 // deliver passes on a record. All have the same key.
 func deliver(w *worker, offset wire.Offset, inherited bool) *job {
-	w.receive(w.sessionOn(1), Record{QueueRecord: brokerapi.QueueRecord{Offset: offset, Inherited: inherited}}, 1000)
+	w.receive(w.sessionOn(1), Record{QueueRecord: wire.QueueRecord{Offset: offset, Inherited: inherited}}, 1000)
 	w.startJobs()
 	return w.jobs[position{offset: offset}]
 }
@@ -109,8 +108,8 @@ func TestFormingOfCalls(t *testing.T) {
 		for _, response := range responses {
 			w.responses++
 			for text := range strings.FieldsSeq(response) {
-				r := brokerapi.QueueRecord{Offset: offset, Deliveries: 1, Omitted: text == "!"}
-				r.Key = brokerapi.NullableBytes{Null: text == "-", Bytes: []byte(text[:1])}
+				r := wire.QueueRecord{Offset: offset, Deliveries: 1, Omitted: text == "!"}
+				r.Key = wire.NullableBytes{Null: text == "-", Bytes: []byte(text[:1])}
 				fmt.Sscanf(text[1:], "*%d", &r.Deliveries)
 				w.receive(w.sessionOn(1), Record{QueueRecord: r}, 1000)
 				offset++
@@ -145,9 +144,9 @@ func TestEveryDueJobGetsItsTurn(t *testing.T) {
 	w.requests, w.Host = requests, unreachableHost{}
 	defer w.tasks.Wait()
 	s := w.sessionOn(1)
-	for offset := range wire.Offset(brokerapi.MaxQueueRecords + 1) {
-		w.receive(s, Record{QueueRecord: brokerapi.QueueRecord{Offset: offset}}, 1000)
-		w.jobs[position{offset: offset}].finish(brokerapi.AckAccept, "")
+	for offset := range wire.Offset(wire.MaxQueueRecords + 1) {
+		w.receive(s, Record{QueueRecord: wire.QueueRecord{Offset: offset}}, 1000)
+		w.jobs[position{offset: offset}].finish(wire.AckAccept, "")
 	}
 	w.acknowledge(s)
 	w.acknowledge(s)

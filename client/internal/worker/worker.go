@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -17,7 +16,7 @@ const tickInterval = 50 * time.Millisecond
 
 // A Record is a locked record with its partition.
 type Record struct {
-	brokerapi.QueueRecord
+	wire.QueueRecord
 	Topic    string
 	ID       wire.PartitionID
 	Redriven bool
@@ -35,12 +34,12 @@ type Host interface {
 	// An Omitted record comes alone.
 	Handle(ctx context.Context, records []Record, done func([]error))
 	// Failed reports a failed attempt, and returns how to acknowledge it.
-	Failed(r *Record, rules brokerapi.QueueRules, err error) (ackType uint8, reason string)
+	Failed(r *Record, rules wire.QueueRules, err error) (ackType uint8, reason string)
 }
 
 // A View is what a member knows of its queue. It is immutable.
 type View struct {
-	Rules    brokerapi.QueueRules
+	Rules    wire.QueueRules
 	Assigned []wire.PartitionID
 	Topics   map[wire.TopicID]Topic
 }

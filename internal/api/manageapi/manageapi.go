@@ -1,7 +1,7 @@
 // Package manageapi defines the JSON bodies of wire.ManageRequest and wire.ManageResponse.
 // Package client documents the fields that it passes on.
 //
-// The list of actions is closed. Declare a new request in package brokerapi.
+// The list of actions is closed. Declare a new request in package wire or peer.
 package manageapi
 
 import (

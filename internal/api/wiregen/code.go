@@ -13,8 +13,8 @@ type goFile struct{ bytes.Buffer }
 
 // The clauses that begin a generated file. The dot import gives both packages the same code.
 const (
-	wireClause     = "package wire"
-	internalClause = "package brokerapi\n\nimport . \"github.com/teralog/teralog/wire\""
+	wireClause = "package wire"
+	peerClause = "package peer\n\nimport . \"github.com/teralog/teralog/wire\""
 )
 
 func newGoFile(clause string) *goFile {
@@ -31,8 +31,8 @@ func writeTable(s *schema) ([]byte, error) {
 	g.keys(s, false)
 	g.line(")\n\nvar apis = [...]apiRow{")
 	for _, a := range s.apis {
-		if a.request.internal {
-			g.line("%d: {%q, %d, %d, opaque(%d), opaque(%d), %d},", a.key, a.name, a.minVersion, a.maxVersion, a.key, a.key, a.memory)
+		if a.request.peer {
+			g.line("%d: {%q, %d, %d, nil, nil, %d},", a.key, a.name, a.minVersion, a.maxVersion, a.memory)
 			continue
 		}
 		g.line("API%s: {%q, %d, %d, fresh[%s], fresh[%s], %d},",
@@ -43,9 +43,9 @@ func writeTable(s *schema) ([]byte, error) {
 }
 
 // keys writes the constants of one package's APIs.
-func (g *goFile) keys(s *schema, internal bool) {
+func (g *goFile) keys(s *schema, peer bool) {
 	for _, a := range s.apis {
-		if a.request.internal == internal {
+		if a.request.peer == peer {
 			g.line("API%s API = %d", a.name, a.key)
 		}
 	}
@@ -57,15 +57,15 @@ func writeCodecs(s *schema) ([]byte, error) {
 	return format.Source(g.Bytes())
 }
 
-func writeInternalCodecs(s *schema) ([]byte, error) {
-	g := newGoFile(internalClause)
-	g.line("\n// The APIs whose messages are not exported.\nconst (")
+func writePeerCodecs(s *schema) ([]byte, error) {
+	g := newGoFile(peerClause)
+	g.line("\n// The APIs that only brokers send.\nconst (")
 	g.keys(s, true)
 	g.line(")")
 	for _, kind := range []string{"Request", "Response"} {
-		g.line("\n// New%s is API.New%[1]s with the types of this package too.\nfunc New%[1]s(a API) Message {\nswitch a {", kind)
+		g.line("\n// New%s is API.New%[1]s for every known API, of brokers or of clients.\nfunc New%[1]s(a API) Message {\nswitch a {", kind)
 		for _, a := range s.apis {
-			if a.request.internal {
+			if a.request.peer {
 				g.line("case API%s:\nreturn new(%[1]s%s)", a.name, kind)
 			}
 		}
@@ -75,21 +75,28 @@ func writeInternalCodecs(s *schema) ([]byte, error) {
 	return format.Source(g.Bytes())
 }
 
-// codecs writes the methods of one package's structs.
-func (g *goFile) codecs(all *schema, internal bool) {
+// codecs writes the code of one package's messages, and of the structs that they contain.
+func (g *goFile) codecs(all *schema, peer bool) {
+	used, inArray := all.usedBy(peer)
 	for _, s := range all.structs {
-		if s.internal != internal {
+		if !used[s] {
 			continue
 		}
 		encoder := "func (m *%s) append(dst []byte) []byte {"
 		decoder := "func (m *%s) decode(r *Reader) {"
-		if s.api != nil {
+		least := "\nfunc (*%s) least() int { return %d }"
+		switch {
+		case s.peer != peer: // package peer cannot call the unexported methods of package wire
+			encoder = "func append%s(m *%[1]s, dst []byte) []byte {"
+			decoder = "func decode%s(m *%[1]s, r *Reader) {"
+			least = "\nfunc least%s(*%[1]s) int { return %d }"
+		case s.api != nil:
 			g.line("\n// API implements Message.\nfunc (*%s) API() API { return API%s }", s.name, s.api.name)
 			encoder = "// AppendTo implements Message.\nfunc (m *%s) AppendTo(dst []byte, v Version) []byte {"
 			decoder = "// Decode implements Message.\nfunc (m *%s) Decode(r *Reader, v Version) {"
 		}
-		if s.inArray {
-			g.line("\nfunc (*%s) least() int { return %d }", s.name, s.minSize())
+		if inArray[s] {
+			g.line(least, s.name, s.minSize())
 		}
 		if s.manual != nil {
 			continue
@@ -97,14 +104,14 @@ func (g *goFile) codecs(all *schema, internal bool) {
 
 		g.line("\n"+encoder, s.name)
 		for _, sec := range s.layout() {
-			g.section(sec, func(f *form) string { return f.encode })
+			g.section(sec, func(f *form) string { return f.in(peer).encode })
 		}
 		g.line("return dst\n}")
 
 		g.line("\n"+decoder, s.name)
 		for _, sec := range s.layout() {
 			g.reset(sec)
-			g.section(sec, func(f *form) string { return f.decode })
+			g.section(sec, func(f *form) string { return f.in(peer).decode })
 		}
 		if s.checked {
 			g.line("m.check(r)")

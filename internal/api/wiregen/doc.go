@@ -1,5 +1,5 @@
-// Wiregen writes the codecs of packages wire and brokerapi, the table of APIs and the
-// layouts in docs/reference/protocol.md. Run it with
+// Wiregen writes the codecs of packages wire and peer, the table of APIs and the
+// layouts of clients' requests in docs/reference/protocol.md. Run it with
 //
 //	go generate ./wire
 //
@@ -26,19 +26,19 @@
 // heap that a decoded request takes per byte of its body; the default, 40, is enough
 // for arrays of empty strings. After generating, freeze the new layout with
 //
-//	go test ./wire -run Frozen -update
+//	go test ./wire -run Frozen -update    # or ./wire/peer
 //
 // Fields are encoded in the order of their declaration. They may be integers of fixed
 // width, float64, bool, string, []byte, UUID, Batch, structs of the package, and
 // slices. A message inside another has the form of its version 0. If a struct has a
 // method check(*Reader), its decoder calls that last, to reject invalid values.
 //
-// # Messages that are not exported
+// # Messages of brokers
 //
-// Declare a request in internal/api/brokerapi unless users need its types. Both packages
+// Declare a request in wire/peer if only brokers send it, to the peer listener. Both packages
 // share the keys, and wire's table lists all of them, so versions are negotiated as usual.
-// Such a message may also have maps, and those structs of wire whose fields are plain values.
-// A sample in that package's test freezes its layout.
+// Such a message may also have maps, and those structs of wire that have neither a check nor
+// a custom field. The manual leaves it out.
 //
 // # Directives
 //

@@ -16,9 +16,19 @@ type form struct {
 	encode  string // statements that append to dst
 	decode  string // statements that read from r
 
+	imported *form // has the code for package peer, if that of package wire calls unexported methods
+
 	nested  *structure // if the type is a struct
 	element *structure // if it is a slice of structs
 	mapped  *structure // if it is a map of structs
+}
+
+// in returns the form whose code compiles in package peer, or else in package wire.
+func (f *form) in(peer bool) *form {
+	if peer && f.imported != nil {
+		return f.imported
+	}
+	return f
 }
 
 // A primitive is a form that one expression writes and one reads.
@@ -94,33 +104,14 @@ func (l *loader) form(typ ast.Expr, option string) (*form, error) {
 	f := &form{layout: name, zero: name + "{}", encode: "dst = $.append(dst)", decode: "$.decode(r)", nested: s}
 	if s.api != nil {
 		f.encode, f.decode = "dst = $.AppendTo(dst, 0)", "$.Decode(r, 0)"
-	} else if isImported(typ) {
-		return f, f.inline()
+	} else if !s.peer {
+		f.imported = &form{encode: "dst = append" + name + "(&$, dst)", decode: "decode" + name + "(&$, r)"}
 	}
 	return f, nil
 }
 
 // typeName spells a type as the generated code does, which needs no qualifier for package wire.
 func typeName(typ ast.Expr) string { return strings.ReplaceAll(types.ExprString(typ), "wire.", "") }
-
-func isImported(typ ast.Expr) bool {
-	_, ok := typ.(*ast.SelectorExpr)
-	return ok
-}
-
-// inline makes f encode its struct field by field, since another package cannot call its methods.
-func (f *form) inline() error {
-	var encode, decode []string
-	for _, x := range f.nested.fields {
-		if f.nested.checked || x.option != "" || x.ifField != "" || x.form.nested != nil || x.form.zero == "nil" {
-			return fmt.Errorf("wire.%s cannot be used outside its package: it has a check or a field that is not plain", f.nested.name)
-		}
-		encode = append(encode, bind(x.form.encode, "$."+x.name))
-		decode = append(decode, bind(x.form.decode, "$."+x.name))
-	}
-	f.encode, f.decode = strings.Join(encode, "\n"), strings.Join(decode, "\n")
-	return nil
-}
 
 // size returns the length of the shortest encoding.
 func (f *form) size() int {
@@ -130,20 +121,21 @@ func (f *form) size() int {
 	return f.minSize
 }
 
-// mapForm is a counted array of keys and values. Only package brokerapi has the functions for it.
+// mapForm is a counted array of keys and values. Only package peer has the functions for it.
 func (l *loader) mapForm(m *ast.MapType) (*form, error) {
 	key, keyErr := l.form(m.Key, "")
 	value, valueErr := l.form(m.Value, "")
 	if err := cmp.Or(keyErr, valueErr); err != nil {
 		return nil, err
 	}
+	keyCode, valueCode := key.in(true), value.in(true)
 	entry := fmt.Sprintf("key %s, value %s", typeName(m.Key), typeName(m.Value))
 	return &form{
 		layout: fmt.Sprintf("map[%s]%s", key.layout, value.layout), minSize: 1, zero: "nil", mapped: value.structure(),
 		encode: fmt.Sprintf("dst = appendMap(dst, $, func(dst []byte, %s) []byte {\n%s\n%s\nreturn dst\n})",
-			entry, bind(key.encode, "key"), bind(value.encode, "value")),
+			entry, bind(keyCode.encode, "key"), bind(valueCode.encode, "value")),
 		decode: fmt.Sprintf("$ = readMap(r, %d, func() (%s) {\n%s\n%s\nreturn key, value\n})",
-			key.size()+value.size(), entry, bind(key.decode, "key"), bind(value.decode, "value")),
+			key.size()+value.size(), entry, bind(keyCode.decode, "key"), bind(valueCode.decode, "value")),
 	}, nil
 }
 
@@ -173,7 +165,7 @@ func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
 		return nil, err
 	}
 	f := &form{layout: "[]" + e.layout, minSize: 1, zero: "nil", element: e.nested}
-	if e.nested != nil && e.nested.api == nil && (option == "" || option == "long") && !isImported(element) {
+	if e.nested != nil && e.nested.api == nil && (option == "" || option == "long") {
 		e.nested.inArray = true
 		read := "ReadSlice"
 		if option == "long" {
@@ -181,10 +173,16 @@ func (l *loader) sliceForm(element ast.Expr, option string) (*form, error) {
 		}
 		f.encode = fmt.Sprintf("dst = AppendSlice(dst, $, (*%s).append)", e.nested.name)
 		f.decode = fmt.Sprintf("$ = %s(r, $, (*%s).least, (*%[2]s).decode)", read, e.nested.name)
+		if !e.nested.peer {
+			f.imported = &form{
+				encode: fmt.Sprintf("dst = AppendSlice(dst, $, append%s)", e.nested.name),
+				decode: fmt.Sprintf("$ = %s(r, $, least%s, decode%[2]s)", read, e.nested.name),
+			}
+		}
 		return f, nil
 	}
 	count, ok := map[string]string{"": "r.ArrayLen(%d)", "long": "r.Count(%d)"}[option]
-	if !ok || e.nested != nil && !isImported(element) || strings.HasPrefix(e.layout, "[]") {
+	if !ok || e.nested != nil || strings.HasPrefix(e.layout, "[]") {
 		return nil, errNoForm("[]"+types.ExprString(element), option)
 	}
 	const loop = "\nfor j := range $ {\n%s\n}"

@@ -28,7 +28,7 @@ type decl struct {
 	typ        ast.Expr
 	doc        string
 	directives []directive
-	internal   bool // it is in package brokerapi
+	peer       bool // it is in package peer
 }
 
 func load(root fs.FS) (*schema, error) {
@@ -38,7 +38,7 @@ func load(root fs.FS) (*schema, error) {
 		messages: map[string]*api{},
 		loaded:   map[string]*structure{},
 	}
-	for _, dir := range []string{wireDir, internalDir} {
+	for _, dir := range []string{wireDir, peerDir} {
 		if err := l.parseFiles(root, dir); err != nil {
 			return nil, err
 		}
@@ -63,7 +63,19 @@ func load(root fs.FS) (*schema, error) {
 			return nil, fmt.Errorf("%s takes no bytes, so the input would not bound an array of it", name)
 		}
 	}
-	return &l.schema, nil
+	return &l.schema, l.checkImported()
+}
+
+// checkImported refuses the structs of package wire for which package peer cannot have code.
+func (l *loader) checkImported() error {
+	used, _ := l.usedBy(true)
+	for _, s := range l.structs {
+		custom := slices.ContainsFunc(s.fields, func(f *field) bool { return f.option == "custom" })
+		if used[s] && !s.peer && (s.checked || custom) {
+			return fmt.Errorf("wire.%s cannot be used outside its package: it has a check or a custom field", s.name)
+		}
+	}
+	return nil
 }
 
 func (l *loader) parseFiles(root fs.FS, dir string) error {
@@ -85,7 +97,7 @@ func (l *loader) parseFiles(root fs.FS, dir string) error {
 		}
 		before := l.countDirectives()
 		for _, d := range file.Decls {
-			if err := l.declare(d, dir == internalDir); err != nil {
+			if err := l.declare(d, dir == peerDir); err != nil {
 				return err
 			}
 		}
@@ -103,7 +115,7 @@ func (l *loader) countDirectives() (n int) {
 	return n
 }
 
-func (l *loader) declare(d ast.Decl, internal bool) error {
+func (l *loader) declare(d ast.Decl, peer bool) error {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
 		if d.Recv != nil && d.Name.Name == "check" {
@@ -112,11 +124,11 @@ func (l *loader) declare(d ast.Decl, internal bool) error {
 	case *ast.GenDecl:
 		for _, spec := range d.Specs {
 			if t, ok := spec.(*ast.TypeSpec); ok {
-				if other, taken := l.decls[t.Name.Name]; taken && other.internal != internal {
+				if other, taken := l.decls[t.Name.Name]; taken && other.peer != peer {
 					return fmt.Errorf("both packages declare %s", t.Name.Name)
 				}
 				doc := cmp.Or(t.Doc, d.Doc, new(ast.CommentGroup))
-				l.decls[t.Name.Name] = decl{t.Type, doc.Text(), directives(doc), internal}
+				l.decls[t.Name.Name] = decl{t.Type, doc.Text(), directives(doc), peer}
 			}
 		}
 	}
@@ -163,7 +175,7 @@ func (l *loader) structure(name string) (*structure, error) {
 		return nil, fmt.Errorf("there is no struct %s", name)
 	}
 	l.loaded[name] = nil
-	s := &structure{name: name, api: l.messages[name], checked: l.checked[name], internal: l.decls[name].internal}
+	s := &structure{name: name, api: l.messages[name], checked: l.checked[name], peer: l.decls[name].peer}
 	l.structs = append(l.structs, s)
 	if err := l.fill(s, l.decls[name]); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -14,8 +14,8 @@ const (
 	codecFile  = "wire/codec_gen.go"
 	manualFile = "docs/reference/protocol.md"
 
-	internalDir       = "internal/api/brokerapi"
-	internalCodecFile = internalDir + "/codec_gen.go"
+	peerDir       = "wire/peer"
+	peerCodecFile = peerDir + "/codec_gen.go"
 )
 
 func main() {
@@ -53,8 +53,8 @@ func generate(root fs.FS) (map[string][]byte, error) {
 		return nil, err
 	}
 	files := map[string][]byte{}
-	if files[internalCodecFile], err = writeInternalCodecs(s); err != nil {
-		return nil, fmt.Errorf("%s: %w", internalCodecFile, err)
+	if files[peerCodecFile], err = writePeerCodecs(s); err != nil {
+		return nil, fmt.Errorf("%s: %w", peerCodecFile, err)
 	}
 	if files[tableFile], err = writeTable(s); err != nil {
 		return nil, fmt.Errorf("%s: %w", tableFile, err)

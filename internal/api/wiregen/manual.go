@@ -15,8 +15,9 @@ const (
 	pageWidth       = 116
 )
 
-// writeManual returns page with a heading and a current layout for each API.
+// writeManual returns page with a heading and a current layout for each API of clients.
 func writeManual(s *schema, page string) ([]byte, error) {
+	apis := slices.DeleteFunc(slices.Clone(s.apis), func(a *api) bool { return a.request.peer })
 	before, rest, _ := strings.Cut(page, requestsHeading)
 	requests, after, ok := strings.Cut(rest, "\n## ")
 	if !ok {
@@ -27,8 +28,8 @@ func writeManual(s *schema, page string) ([]byte, error) {
 	for _, part := range parts[1:] {
 		heading, text, _ := strings.Cut(part, "\n")
 		_, name, _ := strings.Cut(heading, " ")
-		if !slices.ContainsFunc(s.apis, func(a *api) bool { return a.name == name }) {
-			return nil, fmt.Errorf("section %q describes no API; rename or remove it", heading)
+		if !slices.ContainsFunc(apis, func(a *api) bool { return a.name == name }) {
+			return nil, fmt.Errorf("section %q describes no API of clients; rename or remove it", heading)
 		}
 		if block, ok := strings.CutPrefix(strings.TrimLeft(text, "\n"), fence); ok {
 			_, text, _ = strings.Cut(block, fence)
@@ -37,7 +38,7 @@ func writeManual(s *schema, page string) ([]byte, error) {
 	}
 
 	out := bytes.NewBufferString(before + requestsHeading + parts[0])
-	for _, a := range s.apis {
+	for _, a := range apis {
 		fmt.Fprintf(out, "\n### %d %s\n\n%s", a.key, a.name, fence)
 		writeLayouts(out, a)
 		out.WriteString(fence)

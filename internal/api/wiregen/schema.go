@@ -2,10 +2,40 @@ package main
 
 import "go/ast"
 
-// A schema is everything that packages wire and brokerapi declare about their messages.
+// A schema is everything that packages wire and peer declare about their messages.
 type schema struct {
 	apis    []*api       // ascending by key
 	structs []*structure // the messages and all that they contain
+}
+
+// usedBy returns the structs for which one package needs code, and those of them that its arrays hold.
+func (all *schema) usedBy(peer bool) (used, inArray map[*structure]bool) {
+	used, inArray = map[*structure]bool{}, map[*structure]bool{}
+	var visit func(*structure)
+	visit = func(s *structure) {
+		if s == nil || s.api != nil && s.peer != peer { // a message has exported methods
+			return
+		}
+		used[s] = true
+		for _, element := range s.uses {
+			inArray[element] = true
+			visit(element)
+		}
+		for _, f := range s.fields {
+			if f.form == nil {
+				continue
+			}
+			if f.form.element != nil {
+				inArray[f.form.element] = true
+			}
+			visit(f.form.structure())
+		}
+	}
+	for _, a := range all.apis {
+		visit(a.request)
+		visit(a.response)
+	}
+	return used, inArray
 }
 
 // An api is one kind of request.
@@ -26,7 +56,7 @@ type structure struct {
 	sections []section    // from its since directives
 	manual   []string     // the layout of a hand-written codec
 	uses     []*structure // those that manual names
-	internal bool         // package brokerapi declares it
+	peer     bool         // package peer declares it
 	checked  bool         // it has a check method
 	inArray  bool         // it is the element of some array
 }

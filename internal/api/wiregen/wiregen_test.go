@@ -9,7 +9,7 @@ import (
 	"testing/fstest"
 )
 
-// TestGeneratedFilesAreCurrent also ensures that the manual describes every API and version.
+// TestGeneratedFilesAreCurrent also ensures that the manual describes every API of clients, and its versions.
 func TestGeneratedFilesAreCurrent(t *testing.T) {
 	root := os.DirFS("../../..")
 	files, err := generate(root)
@@ -128,11 +128,11 @@ func TestManualKeepsProse(t *testing.T) {
 	}
 }
 
-func TestUnexportedMessages(t *testing.T) {
+func TestPeerMessages(t *testing.T) {
 	generateWith := func(fields, more string) (map[string][]byte, error) {
-		root := ping("", "X Item", "type Deep struct{ X []Item }")
-		root[internalDir+"/pong.go"] = &fstest.MapFile{Data: []byte(
-			"package brokerapi\n//wire:api 2\ntype PongRequest struct{" + fields + "}\ntype PongResponse struct{}\n" + more)}
+		root := ping("", "X Item", "type Checked struct{ X bool }\nfunc (*Checked) check(*Reader) {}")
+		root[peerDir+"/pong.go"] = &fstest.MapFile{Data: []byte(
+			"package peer\n//wire:api 2\ntype PongRequest struct{" + fields + "}\ntype PongResponse struct{}\n" + more)}
 		return generate(root)
 	}
 	files, err := generateWith("X []wire.Item; Y map[wire.ID]bool", "")
@@ -145,12 +145,14 @@ func TestUnexportedMessages(t *testing.T) {
 			t.Errorf("%s:\n%s\nwant %q: %v", file, got, text, want)
 		}
 	}
-	contains(tableFile, `2: {"Pong", 0, 0, opaque(2), opaque(2), 40},`, true)
+	contains(tableFile, `2: {"Pong", 0, 0, nil, nil, 40},`, true)
 	contains(tableFile, "APIPong", false)
 	contains(codecFile, "Pong", false)
-	contains(internalCodecFile, "m.X = Resize(m.X, r.ArrayLen(10)) for j := range m.X { m.X[j].A = r.I64()", true)
-	contains(internalCodecFile, "m.Y = readMap(r, 5, func() (key ID, value bool) {", true)
-	contains(manualFile, "request x []Item, y map[i32]bool", true)
+	contains(codecFile, "least()", false)
+	contains(peerCodecFile, "m.X = ReadSlice(r, m.X, leastItem, decodeItem)", true)
+	contains(peerCodecFile, "func decodeItem(m *Item, r *Reader) { m.A = r.I64()", true)
+	contains(peerCodecFile, "m.Y = readMap(r, 5, func() (key ID, value bool) {", true)
+	contains(manualFile, "Pong", false)
 
 	refuses := func(fields, more, want string) {
 		t.Helper()
@@ -158,6 +160,6 @@ func TestUnexportedMessages(t *testing.T) {
 			t.Errorf("got error %v, want %q", err, want)
 		}
 	}
-	refuses("X wire.Deep", "", "cannot be used outside its package")
+	refuses("X wire.Checked", "", "cannot be used outside its package")
 	refuses("", "type Item struct{}", "both packages declare Item")
 }

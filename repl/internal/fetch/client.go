@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Transport sends a request to another node; see repl.SetConfig.Call.
@@ -143,6 +144,6 @@ func (c *Client) Charge(lane Lane, n int) {
 
 // Read sends a repair's request on the catch-up connection. resp is valid until done
 // releases body, which may be nil.
-func (c *Client) Read(donor wire.NodeID, req *wire.ReplicaReadRequest, resp *wire.ReplicaReadResponse, done func(body *mem.Buf, err error)) {
+func (c *Client) Read(donor wire.NodeID, req *peer.ReplicaReadRequest, resp *peer.ReplicaReadResponse, done func(body *mem.Buf, err error)) {
 	c.transport.Call(donor, LaneCatchUp, req, resp, done)
 }

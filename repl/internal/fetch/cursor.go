@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Follower applies the results for one partition.
@@ -27,7 +28,7 @@ type Follower interface {
 	// Apply is called in the loop with the result for the current position.
 	// r is valid only during the call. It reports whether r was OK and wholly
 	// appended, so that a result which continues it applies too.
-	Apply(r *wire.ReplicaResult, now mem.Now) (complete bool)
+	Apply(r *peer.ReplicaResult, now mem.Now) (complete bool)
 }
 
 // A Cursor is one partition's place in a fetcher. Its methods are for the
@@ -44,7 +45,7 @@ type Cursor struct {
 	// Owned by the event loop, and zero while stopped.
 	spread           *spread              // which has chosen fetcher
 	link             *link                // in fetcher; nil before the first position
-	reported         wire.ReplicaPosition // last given to the fetcher
+	reported         peer.ReplicaPosition // last given to the fetcher
 	applied          int                  // bytes of the results since then
 	token            uint64               // whose result is awaited; 0: none
 	issued, reserved uint64               // the newest token, and the last of its block
@@ -59,7 +60,7 @@ func (c *Cursor) Init(client *Client, id wire.PartitionID, d *disk.Monitor, f Fo
 // Report queues the position for the leader if it has changed, and asks for the
 // next result unless one is awaited. The cursor sets at.Token. A change of leader
 // requires a Stop first.
-func (c *Cursor) Report(leader wire.NodeID, lane Lane, at wire.ReplicaPosition, now mem.Now) {
+func (c *Cursor) Report(leader wire.NodeID, lane Lane, at peer.ReplicaPosition, now mem.Now) {
 	f := c.fetcher.Load()
 	if s := c.client.spread.Load(); s != c.spread || f.lane != lane {
 		f = c.join(s.route(leader, lane, c.id, c.disk))
@@ -103,7 +104,7 @@ const (
 // leader may have more than it can send ahead.
 const maxUnreportedBytes = 64 << 10
 
-func (c *Cursor) urgency(at *wire.ReplicaPosition, lane Lane) urgency {
+func (c *Cursor) urgency(at *peer.ReplicaPosition, lane Lane) urgency {
 	flushed, appended := c.reported, c.reported
 	flushed.Flushed = at.Flushed
 	appended.Token, appended.End, appended.HighWatermark = at.Token, at.End, at.HighWatermark
@@ -140,7 +141,7 @@ func (c *Cursor) Send() {
 func (c *Cursor) Apply(now mem.Now) (answered bool) {
 	for more := true; more && c.link != nil; {
 		var d *delivery
-		var w wire.ReplicaWatermark
+		var w peer.ReplicaWatermark
 		d, w, more = c.fetcher.Load().take(c.link)
 		if d != nil {
 			c.applyDelivery(d, now)
@@ -162,7 +163,7 @@ func (c *Cursor) applyDelivery(d *delivery, now mem.Now) {
 
 // apply passes r to the follower. A result for an older token was computed for
 // another position or leader, and is dropped.
-func (c *Cursor) apply(r *wire.ReplicaResult, now mem.Now) {
+func (c *Cursor) apply(r *peer.ReplicaResult, now mem.Now) {
 	awaited := c.token
 	if r.Token < awaited {
 		return
@@ -190,7 +191,7 @@ func (c *Cursor) Started() bool { return c.reported.Token != 0 }
 // Stop leaves the session and drops any result still on its way.
 func (c *Cursor) Stop() {
 	c.leaveFetcher()
-	c.reported, c.retryAt = wire.ReplicaPosition{}, 0
+	c.reported, c.retryAt = peer.ReplicaPosition{}, 0
 	c.token, c.issued, c.reserved = 0, 0, 0
 }
 

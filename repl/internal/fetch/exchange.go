@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/mem"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Exchanges are pooled and bind their callback once, so that a round of
@@ -17,8 +17,8 @@ var exchanges sync.Pool
 // It is reused once all of its results have been applied or dropped.
 type exchange struct {
 	fetcher *fetcher
-	req     wire.ReplicaFetchRequest
-	resp    wire.ReplicaFetchResponse
+	req     peer.ReplicaFetchRequest
+	resp    peer.ReplicaFetchResponse
 	sent    time.Duration
 	done    func(*mem.Buf, error) // finish
 
@@ -31,7 +31,7 @@ type exchange struct {
 // A delivery is a result that waits in a link for its partition's event loop.
 type delivery struct {
 	exchange  *exchange
-	result    *wire.ReplicaResult
+	result    *peer.ReplicaResult
 	backlog   *atomic.Int64 // which counts the result's bytes
 	recipient int           // index in exchange.recipients
 	next      *delivery

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxFeedBytes bounds one partition's share of a response.
@@ -30,13 +31,13 @@ type feed struct {
 
 	// Guarded by the session's mutex.
 	source    *Source              // nil: the partition is not hosted
-	at        wire.ReplicaPosition // written under source.mu too, for the event loop to read
+	at        peer.ReplicaPosition // written under source.mu too, for the event loop to read
 	served    uint64               // the last token that got a result
 	sent      wire.Offset          // where the next result starts; if 0, none is sent ahead
 	current   bool                 // all that was urgent has been sent; each later change queues the feed
 	watermark wire.Offset          // the last one sent for at.Token, or 0
 	loading   bool                 // a worker is preparing the result
-	loaded    *wire.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
+	loaded    *peer.ReplicaResult  // by that worker; with CodeOK, the batches below Offset are in memory
 
 	prefetched wire.Offset // where serveAhead has last tried to load batches
 }
@@ -53,7 +54,7 @@ func (f *feed) bind(src *Source) {
 }
 
 // move records the follower's new position, and reports whether the partition's event loop must see it.
-func (f *feed) move(at *wire.ReplicaPosition, now time.Duration) (iterate bool) {
+func (f *feed) move(at *peer.ReplicaPosition, now time.Duration) (iterate bool) {
 	if f.readers.Load() != at.Readers {
 		f.readers.Store(at.Readers)
 	}
@@ -156,7 +157,7 @@ func (f *feed) noteSent(v View) { f.current = f.sent >= v.End && f.at.Flushed >=
 
 // addWatermark sends the high watermark alone, and counts it as reported. If the response is lost, so is the session.
 func (f *feed) addWatermark(r *response, v View) {
-	r.Watermarks = append(r.Watermarks, wire.ReplicaWatermark{ID: f.at.ID, Token: f.at.Token, HighWatermark: v.HighWatermark})
+	r.Watermarks = append(r.Watermarks, peer.ReplicaWatermark{ID: f.at.ID, Token: f.at.Token, HighWatermark: v.HighWatermark})
 	f.source.mu.Lock()
 	f.watermark, f.at.HighWatermark = v.HighWatermark, v.HighWatermark
 	f.source.mu.Unlock()
@@ -180,11 +181,11 @@ func (f *feed) serveAhead(r *response, v View) {
 	}
 }
 
-func (f *feed) result(token uint64, v View) wire.ReplicaResult {
-	return wire.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll, DeferFrom: v.DeferFrom}
+func (f *feed) result(token uint64, v View) peer.ReplicaResult {
+	return peer.ReplicaResult{ID: f.at.ID, Token: token, Start: v.Start, HighWatermark: v.HighWatermark, CleanedByAll: v.CleanedByAll, DeferFrom: v.DeferFrom}
 }
 
-func (f *feed) add(r *response, v View, res wire.ReplicaResult) {
+func (f *feed) add(r *response, v View, res peer.ReplicaResult) {
 	f.served, f.loaded = res.Token, nil
 	if res.Code == wire.CodeOK {
 		f.noteSent(v)
@@ -197,7 +198,7 @@ func (f *feed) add(r *response, v View, res wire.ReplicaResult) {
 
 // attach adds the batches at the follower's log end to r. It returns false if
 // they must be read from disk first, or wait for the next response.
-func (f *feed) attach(r *response, v View, res *wire.ReplicaResult) bool {
+func (f *feed) attach(r *response, v View, res *peer.ReplicaResult) bool {
 	limit := min(r.maxBytes, maxFeedBytes)
 	found, ok := f.locate(v, min(limit, r.maxBytes-r.bytes))
 	if !ok {
@@ -207,7 +208,7 @@ func (f *feed) attach(r *response, v View, res *wire.ReplicaResult) bool {
 }
 
 // fit adds found to r and res, or queues the feed for the next response if r is too full.
-func (f *feed) fit(r *response, v View, res *wire.ReplicaResult, found storage.Range) bool {
+func (f *feed) fit(r *response, v View, res *peer.ReplicaResult, found storage.Range) bool {
 	if r.bytes > 0 && r.bytes+int(found.Len) > r.maxBytes {
 		found.Done()
 		f.session.urgent.push(f)

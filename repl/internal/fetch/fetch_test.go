@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/logtest"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -24,7 +25,7 @@ type pair struct {
 	cursor   *Cursor
 	epoch    wire.Epoch // the leader's
 	network  []func()
-	requests []wire.ReplicaFetchRequest
+	requests []peer.ReplicaFetchRequest
 	results  []wire.Code
 	commits  []wire.Offset // high watermarks that came without a result
 	takes    bool          // the leader takes positions outside its event loop
@@ -64,7 +65,7 @@ func (p *pair) Call(_ wire.NodeID, _ Lane, req, resp wire.Message, done func(*me
 		}
 	}
 	p.lastDone = done
-	r := req.(*wire.ReplicaFetchRequest)
+	r := req.(*peer.ReplicaFetchRequest)
 	if p.noAhead {
 		r.Ahead = 0
 	}
@@ -87,17 +88,17 @@ func (p *pair) Deliver(int, bool, mem.Now) {
 
 func (p *pair) Commit(highWatermark wire.Offset) { p.commits = append(p.commits, highWatermark) }
 
-func (p *pair) Report(wire.NodeID, int64, *wire.ReplicaPosition, time.Duration) (taken, commits bool) {
+func (p *pair) Report(wire.NodeID, int64, *peer.ReplicaPosition, time.Duration) (taken, commits bool) {
 	return p.takes, false
 }
 
-func (p *pair) Apply(r *wire.ReplicaResult, _ mem.Now) bool {
+func (p *pair) Apply(r *peer.ReplicaResult, _ mem.Now) bool {
 	p.results = append(p.results, r.Code)
 	return p.complete
 }
 
 func (p *pair) report(end wire.Offset) {
-	p.cursor.Report(1, LaneSync, wire.ReplicaPosition{ID: logtest.Name.ID, End: end}, p.Runtime.Now())
+	p.cursor.Report(1, LaneSync, peer.ReplicaPosition{ID: logtest.Name.ID, End: end}, p.Runtime.Now())
 	p.cursor.Send()
 }
 
@@ -136,7 +137,7 @@ func TestOneResultPerToken(t *testing.T) {
 func TestStaleResultIsDropped(t *testing.T) {
 	p := newPair(t)
 	p.report(0)
-	stale := &wire.ReplicaResult{Token: p.cursor.token}
+	stale := &peer.ReplicaResult{Token: p.cursor.token}
 	p.cursor.Stop()
 	p.report(0)
 	p.cursor.apply(stale, p.Pass(0))
@@ -187,7 +188,7 @@ func TestStalledDirectoryDoesNotPauseTheFetcher(t *testing.T) {
 			p.Disk.Check(p.Pass(0), 0, time.Minute)
 		}
 		x := newExchange(f, 0)
-		x.resp.Results = []wire.ReplicaResult{{ID: logtest.Name.ID, Token: p.cursor.token, Data: []byte{1}}}
+		x.resp.Results = []peer.ReplicaResult{{ID: logtest.Name.ID, Token: p.cursor.token, Data: []byte{1}}}
 		r := &x.resp.Results[0]
 		f.distribute(x)
 		if _, allowed := f.allowance(); allowed > 0 != stalled || (r.Data == nil) != stalled {
@@ -244,7 +245,7 @@ func TestPositionOfTheNewestBrokerEpochAndToken(t *testing.T) {
 	for i, x := range [][2]int{{1, 9}, {2, 5}, {2, 4}, {1, 10}} {
 		p.source.set(&feed{
 			session: &session{route: route{node: 2}, brokerEpoch: int64(x[0])},
-			at:      wire.ReplicaPosition{Token: uint64(x[1]), End: wire.Offset(i)},
+			at:      peer.ReplicaPosition{Token: uint64(x[1]), End: wire.Offset(i)},
 		}, true)
 	}
 	epoch, at, _ := p.source.Position(2)
@@ -275,7 +276,7 @@ func TestFetchedByOneLeaderEpoch(t *testing.T) {
 }
 
 // Resolve passes on the code of a miss.
-func (p *pair) Resolve(m Miss, res *wire.ReplicaResult, done func()) {
+func (p *pair) Resolve(m Miss, res *peer.ReplicaResult, done func()) {
 	res.Code = m.Code
 	done()
 }
@@ -286,7 +287,7 @@ func TestUnreadableBatchesAreNotSent(t *testing.T) {
 		p := newPair(t)
 		want(t, "roll", p.Log.Roll(), nil)
 		fault(p, "data/topics/t/partition-0000/00000000000000000000.log")
-		p.cursor.Report(1, LaneSync, wire.ReplicaPosition{ID: logtest.Name.ID, Verify: true}, p.Runtime.Now())
+		p.cursor.Report(1, LaneSync, peer.ReplicaPosition{ID: logtest.Name.ID, Verify: true}, p.Runtime.Now())
 		p.cursor.Send()
 		p.run(0)
 		want(t, "results", p.results, []wire.Code{code})
@@ -326,7 +327,7 @@ func TestWatermarkForAnotherPositionIsDropped(t *testing.T) {
 	p := newPair(t)
 	p.report(1)
 	p.receiveWatermark(1)
-	p.cursor.apply(&wire.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
+	p.cursor.apply(&peer.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0)) // overtakes it
 	p.cursor.Apply(p.Pass(0))
 	want(t, "high watermarks", p.commits, "[]")
 }
@@ -364,7 +365,7 @@ func TestRemovalFreesUnappliedResults(t *testing.T) {
 func (p *pair) receiveWatermark(highWatermark wire.Offset) {
 	f := p.cursor.fetcher.Load()
 	x := newExchange(f, 0)
-	x.resp.Watermarks = []wire.ReplicaWatermark{{ID: logtest.Name.ID, Token: p.cursor.token, HighWatermark: highWatermark}}
+	x.resp.Watermarks = []peer.ReplicaWatermark{{ID: logtest.Name.ID, Token: p.cursor.token, HighWatermark: highWatermark}}
 	f.distribute(x)
 }
 
@@ -385,7 +386,7 @@ func TestWatermarkDoesNotPassToTheNextToken(t *testing.T) {
 	p := newPair(t)
 	p.report(5)
 	p.receiveWatermark(5)
-	p.cursor.apply(&wire.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0))
+	p.cursor.apply(&peer.ReplicaResult{Token: p.cursor.token, Code: wire.CodeTruncated}, p.Pass(0))
 	p.report(1)
 	p.receiveWatermark(1)
 	p.cursor.Apply(p.Pass(0))
@@ -417,8 +418,8 @@ func TestPositionThatCrossesAWatermarkDoesNotRepeatIt(t *testing.T) {
 
 func TestOnlyASmallAppendWaitsForItsFlushToBeReported(t *testing.T) {
 	for applied, when := range map[int]urgency{maxUnreportedBytes: afterFlush, maxUnreportedBytes + 1: atOnce} {
-		c := Cursor{reported: wire.ReplicaPosition{Token: 1, Sync: true}, applied: applied}
-		want(t, "urgency", c.urgency(&wire.ReplicaPosition{Token: 2, End: 1, Sync: true}, LaneSync), when)
+		c := Cursor{reported: peer.ReplicaPosition{Token: 1, Sync: true}, applied: applied}
+		want(t, "urgency", c.urgency(&peer.ReplicaPosition{Token: 2, End: 1, Sync: true}, LaneSync), when)
 	}
 }
 

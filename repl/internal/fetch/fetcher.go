@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/disk"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -59,7 +60,7 @@ type fetcher struct {
 }
 
 // update records c's position for the next request, and returns its link. That is nil if c is abandoned.
-func (f *fetcher) update(c *Cursor, at *wire.ReplicaPosition, when urgency) *link {
+func (f *fetcher) update(c *Cursor, at *peer.ReplicaPosition, when urgency) *link {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if c.abandoned.Load() {
@@ -102,7 +103,7 @@ func (f *fetcher) sortedLinks() []*link {
 }
 
 // take returns l's oldest result, or nil, and whether others follow. After the last it also returns the watermark.
-func (f *fetcher) take(l *link) (d *delivery, w wire.ReplicaWatermark, more bool) {
+func (f *fetcher) take(l *link) (d *delivery, w peer.ReplicaWatermark, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if d = l.pop(); l.first != nil {
@@ -168,7 +169,7 @@ func (f *fetcher) nextRequest() *exchange {
 	_, most := f.credits()
 	f.keep = most - 1
 	x := newExchange(f, f.client.rt.Mono())
-	x.req = wire.ReplicaFetchRequest{
+	x.req = peer.ReplicaFetchRequest{
 		Replica:       f.client.self,
 		BrokerEpoch:   f.epoch,
 		CatchUp:       f.lane != LaneSync,

@@ -3,7 +3,7 @@ package fetch
 import (
 	"sync/atomic"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A link is one partition of a fetcher, whose mutex guards it.
@@ -15,9 +15,9 @@ type link struct {
 
 	// What the leader has sent, until the event loop takes it. The tokens bound the results.
 	first, last *delivery
-	watermark   wire.ReplicaWatermark // the newest; token 0: none
+	watermark   peer.ReplicaWatermark // the newest; token 0: none
 
-	at wire.ReplicaPosition // the newest; token 0 tells the leader of the removal
+	at peer.ReplicaPosition // the newest; token 0 tells the leader of the removal
 }
 
 // push queues d behind the earlier results.
@@ -46,5 +46,5 @@ func (l *link) disconnect() {
 	for d := l.pop(); d != nil; d = l.pop() {
 		d.release()
 	}
-	l.cursor, l.follower, l.watermark = nil, nil, wire.ReplicaWatermark{}
+	l.cursor, l.follower, l.watermark = nil, nil, peer.ReplicaWatermark{}
 }

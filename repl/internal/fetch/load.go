@@ -5,10 +5,11 @@ import (
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // load prepares res on a worker and queues the feed again.
-func (f *feed) load(v View, res wire.ReplicaResult, maxBytes int) {
+func (f *feed) load(v View, res peer.ReplicaResult, maxBytes int) {
 	src, end := f.source, f.at.End
 	f.loading = true
 	done := func() { f.resume(&res) }
@@ -29,7 +30,7 @@ func (f *feed) load(v View, res wire.ReplicaResult, maxBytes int) {
 // readAhead reads and verifies the batches at a follower's log end, and sets
 // res.Offset to where they end. If the follower must restart its log, it sets
 // OUT_OF_RANGE and the offset of the first batch; if they are damaged, CORRUPT.
-func (src *Source) readAhead(v View, end wire.Offset, maxBytes int, res *wire.ReplicaResult) error {
+func (src *Source) readAhead(v View, end wire.Offset, maxBytes int, res *peer.ReplicaResult) error {
 	from, restart := max(end, v.Start), res.Code == wire.CodeOutOfRange
 	if restart {
 		from = v.Start
@@ -79,7 +80,7 @@ func (f *feed) prefetch(v View, from wire.Offset, maxBytes int) {
 }
 
 // resume queues the feed again after a worker has prepared loaded, which may be nil.
-func (f *feed) resume(loaded *wire.ReplicaResult) {
+func (f *feed) resume(loaded *peer.ReplicaResult) {
 	s := f.session
 	s.mu.Lock()
 	f.loading, f.loaded = false, loaded

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -20,7 +21,7 @@ const (
 
 // A response is being assembled. It belongs to one goroutine until release.
 type response struct {
-	wire.ReplicaFetchResponse
+	peer.ReplicaFetchResponse
 	ranges          []storage.Range // the batches of the results that have some
 	bytes, maxBytes int
 	files           []wire.FileRange // scratch

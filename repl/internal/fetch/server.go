@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -65,13 +66,13 @@ func (s *Server) Throttled(node wire.NodeID) bool {
 
 // A request is the reusable state of one Serve call.
 type request struct {
-	wire.ReplicaFetchRequest
+	peer.ReplicaFetchRequest
 	due       []*Source   // the partitions that its positions make iterate
 	displaced []*rpc.Call // earlier requests that it ends
 }
 
 // noResults is the response to a displaced request. It is never changed.
-var noResults = new(wire.ReplicaFetchResponse)
+var noResults = new(peer.ReplicaFetchResponse)
 
 var requests = sync.Pool{New: func() any { return new(request) }}
 
@@ -124,7 +125,7 @@ func (s *Server) Serve(c *rpc.Call) error {
 }
 
 // sessionFor returns the request's session, and the older one if it starts a new one.
-func (s *Server) sessionFor(req *wire.ReplicaFetchRequest) (ses, replaced *session, err error) {
+func (s *Server) sessionFor(req *peer.ReplicaFetchRequest) (ses, replaced *session, err error) {
 	r := route{req.Replica, LaneSync, req.Fetcher}
 	if req.Unthrottled {
 		r.lane = LaneUnthrottled

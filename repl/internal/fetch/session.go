@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -92,7 +93,7 @@ func (s *session) setCredits(credits []credit, now time.Duration) {
 
 // record stores one position, and returns its partition if that must iterate. The position of
 // one that is not hosted stays too: the follower's metadata may be ahead of this node's.
-func (s *session) record(at *wire.ReplicaPosition, now time.Duration) (due *Source) {
+func (s *session) record(at *peer.ReplicaPosition, now time.Duration) (due *Source) {
 	f := s.feeds[at.ID]
 	if f == nil {
 		f = &feed{session: s}

@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A View is the part of a published repl.View that followers are served from.
@@ -18,7 +19,7 @@ type View struct {
 	Log                       *storage.View
 	Start, HighWatermark, End wire.Offset
 	CleanedByAll              wire.Offset
-	DeferFrom                 wire.Offset // see wire.ReplicaResult
+	DeferFrom                 wire.Offset // see peer.ReplicaResult
 	FlushAwaited              wire.Offset // a commit waits for the followers to flush up to here
 	Epoch                     wire.Epoch  // the leader epoch
 	Leading                   bool
@@ -54,11 +55,11 @@ type Miss struct {
 type Leader interface {
 	// Report offers a follower's new position outside the event loop. If it is not taken, the loop
 	// must read it from the Source. commits says that the loop has records to commit.
-	Report(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (taken, commits bool)
+	Report(node wire.NodeID, brokerEpoch int64, at *peer.ReplicaPosition, now time.Duration) (taken, commits bool)
 
 	// Resolve may replace res, a STORAGE_ERROR, by an instruction to restart the
 	// log or to skip records. Then it calls done, outside the event loop.
-	Resolve(m Miss, res *wire.ReplicaResult, done func())
+	Resolve(m Miss, res *peer.ReplicaResult, done func())
 }
 
 // A Source is one partition as the sessions see it. It carries the followers'
@@ -91,7 +92,7 @@ func (src *Source) Changed() bool { return src.changed.Load() }
 func (src *Source) TakeChanged() bool { return src.changed.Swap(false) }
 
 // Position returns a follower's latest position. It has two while it changes sessions.
-func (src *Source) Position(node wire.NodeID) (brokerEpoch int64, at wire.ReplicaPosition, ok bool) {
+func (src *Source) Position(node wire.NodeID) (brokerEpoch int64, at peer.ReplicaPosition, ok bool) {
 	src.mu.Lock()
 	defer src.mu.Unlock()
 	for _, f := range src.all() {

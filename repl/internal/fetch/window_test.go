@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/repl/internal/logtest"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A leader with a backlog fills each credit, and the responses share a link of a given rate.
@@ -48,7 +48,7 @@ func TestWindowFillsALinkWithoutFloodingIt(t *testing.T) {
 
 func TestCatchUpUsesAWindowUnlessHeldBack(t *testing.T) {
 	p := newPair(t)
-	p.cursor.Report(1, LaneCatchUp, wire.ReplicaPosition{ID: logtest.Name.ID}, p.Runtime.Now())
+	p.cursor.Report(1, LaneCatchUp, peer.ReplicaPosition{ID: logtest.Name.ID}, p.Runtime.Now())
 	f := p.cursor.fetcher.Load()
 	credits := func() int {
 		least, _ := f.credits()

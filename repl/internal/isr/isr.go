@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -24,7 +25,7 @@ type Follower struct {
 	Node        wire.NodeID
 	InSync      bool                 // in the committed ISR
 	BrokerEpoch int64                // -1 before the first report
-	Position    wire.ReplicaPosition // the last one reported; offsets are -1 before the first
+	Position    peer.ReplicaPosition // the last one reported; offsets are -1 before the first
 	Connected   bool                 // Position comes from a live session and matches the leader's log
 	Delays      *Delays              // of its broker; nil: not measured
 
@@ -106,7 +107,7 @@ func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr [
 			continue
 		}
 		f := Follower{Node: n, BrokerEpoch: -1, counted: -1, caughtUp: longAgo, targetAt: longAgo,
-			Position: wire.ReplicaPosition{Start: -1, End: -1, Flushed: -1, Cleaned: -1, HighWatermark: -1}}
+			Position: peer.ReplicaPosition{Start: -1, End: -1, Flushed: -1, Cleaned: -1, HighWatermark: -1}}
 		if i := slices.IndexFunc(old, func(f Follower) bool { return f.Node == n }); i >= 0 {
 			f = old[i]
 		}
@@ -125,12 +126,12 @@ func (t *Tracker) Assign(self wire.NodeID, partitionEpoch int32, replicas, isr [
 func (t *Tracker) BelowMinimum() bool { return t.short }
 
 // Report records a position of f that matches the leader's log. Advance must follow.
-func (t *Tracker) Report(f *Follower, brokerEpoch int64, at *wire.ReplicaPosition) {
+func (t *Tracker) Report(f *Follower, brokerEpoch int64, at *peer.ReplicaPosition) {
 	f.BrokerEpoch, f.Position, f.Connected, f.counted = brokerEpoch, *at, true, t.counts(at)
 }
 
 // counts returns the offset below which a follower at a position has replicated the log.
-func (t *Tracker) counts(at *wire.ReplicaPosition) wire.Offset {
+func (t *Tracker) counts(at *peer.ReplicaPosition) wire.Offset {
 	if t.SyncMode || at.Sync || at.Flushed < t.FlushAwaited {
 		return min(at.Flushed, at.End)
 	}
@@ -149,7 +150,7 @@ func (t *Tracker) Disconnect(f *Follower) {
 // Progress is Report and Advance for the usual position: that of an in-sync follower which has only
 // copied or flushed more of this leader's batches. That needs no look at the log, and calls
 // for no proposal and no earlier Deadline. For any other position it does nothing, and ok is false.
-func (t *Tracker) Progress(node wire.NodeID, brokerEpoch int64, at *wire.ReplicaPosition, now time.Duration) (bound wire.Offset, ok bool) {
+func (t *Tracker) Progress(node wire.NodeID, brokerEpoch int64, at *peer.ReplicaPosition, now time.Duration) (bound wire.Offset, ok bool) {
 	for i := range t.Followers {
 		f := &t.Followers[i]
 		if f.Node != node {
@@ -169,7 +170,7 @@ func (t *Tracker) Progress(node wire.NodeID, brokerEpoch int64, at *wire.Replica
 
 // continues reports whether at differs from old only by the progress of a follower whose
 // last batch is of the leader's own epoch. Such a log is a prefix of the leader's.
-func continues(old, at *wire.ReplicaPosition) bool {
+func continues(old, at *peer.ReplicaPosition) bool {
 	next := *old
 	next.Token, next.End = max(old.Token, at.Token), max(old.End, at.End)
 	next.Flushed, next.Sync, next.HighWatermark = at.Flushed, at.Sync, at.HighWatermark

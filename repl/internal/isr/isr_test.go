@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const lagTime = 4 * time.Second
@@ -36,7 +37,7 @@ func (l *leader) assign(epoch int32, isr ...wire.NodeID) {
 func (l *leader) follower(n wire.NodeID) *Follower { return &l.Followers[n-2] }
 
 func (l *leader) report(n wire.NodeID, end wire.Offset) {
-	l.Report(l.follower(n), 7, &wire.ReplicaPosition{PartitionEpoch: l.partitionEpoch, End: end})
+	l.Report(l.follower(n), 7, &peer.ReplicaPosition{PartitionEpoch: l.partitionEpoch, End: end})
 }
 
 // grow appends records that node 2 replicates at once.
@@ -83,10 +84,10 @@ func TestSlowestMemberBoundsCommit(t *testing.T) {
 func TestSyncModeCountsFlushedRecords(t *testing.T) {
 	l := newLeader(t, 1, 2)
 	l.SyncMode = true
-	l.Report(l.follower(2), 7, &wire.ReplicaPosition{End: 100, Flushed: 40})
+	l.Report(l.follower(2), 7, &peer.ReplicaPosition{End: 100, Flushed: 40})
 	l.step(0, 40, "")
 	l.SyncMode = false
-	l.Report(l.follower(2), 7, &wire.ReplicaPosition{End: 100, Flushed: 50, Sync: true})
+	l.Report(l.follower(2), 7, &peer.ReplicaPosition{End: 100, Flushed: 50, Sync: true})
 	l.step(0, 50, "")
 }
 
@@ -185,12 +186,12 @@ func TestConditionsForJoining(t *testing.T) {
 
 func TestTrimmedAndCleaned(t *testing.T) {
 	l := newLeader(t, 1, 2)
-	l.Report(l.follower(2), 7, &wire.ReplicaPosition{Start: 20, End: 100, Cleaned: 50})
+	l.Report(l.follower(2), 7, &peer.ReplicaPosition{Start: 20, End: 100, Cleaned: 50})
 	l.Advance(l.end, l.now)
 	want(t, "Trimmed without node 3", l.Trimmed(30), 20)
 	want(t, "Cleaned without node 3", l.Cleaned(60), 0)
 
-	l.Report(l.follower(3), 7, &wire.ReplicaPosition{Start: 10, End: 100, Cleaned: 40})
+	l.Report(l.follower(3), 7, &peer.ReplicaPosition{Start: 10, End: 100, Cleaned: 40})
 	l.Advance(l.end, l.now)
 	want(t, "Trimmed with node 3 about to join", l.Trimmed(30), 10)
 	want(t, "Cleaned", l.Cleaned(60), 40)
@@ -198,7 +199,7 @@ func TestTrimmedAndCleaned(t *testing.T) {
 
 func TestAwaitedFlushNeverRaisesTheBound(t *testing.T) {
 	l := newLeader(t, 1, 2)
-	l.Report(l.follower(2), 7, &wire.ReplicaPosition{End: 50, Flushed: 60})
+	l.Report(l.follower(2), 7, &peer.ReplicaPosition{End: 50, Flushed: 60})
 	l.FlushAwaited = 100
 	l.Disconnect(l.follower(2))
 	l.step(0, 50, "")
@@ -207,7 +208,7 @@ func TestAwaitedFlushNeverRaisesTheBound(t *testing.T) {
 func TestDisconnectedFollowerCountsUnlessItOwesAFlush(t *testing.T) {
 	for awaited, bound := range map[wire.Offset]wire.Offset{40: 50, 41: 40} {
 		l := newLeader(t, 1, 2)
-		l.Report(l.follower(2), 7, &wire.ReplicaPosition{End: 50, Flushed: 40})
+		l.Report(l.follower(2), 7, &peer.ReplicaPosition{End: 50, Flushed: 40})
 		l.FlushAwaited = awaited
 		l.Disconnect(l.follower(2))
 		l.step(0, bound, "")
@@ -215,7 +216,7 @@ func TestDisconnectedFollowerCountsUnlessItOwesAFlush(t *testing.T) {
 }
 
 func TestProgress(t *testing.T) {
-	f := func(change func(*leader, *wire.ReplicaPosition), result string) {
+	f := func(change func(*leader, *peer.ReplicaPosition), result string) {
 		t.Helper()
 		l := newLeader(t, 1, 2, 3)
 		l.report(3, 90)
@@ -225,25 +226,25 @@ func TestProgress(t *testing.T) {
 		change(l, &at)
 		want(t, "bound, taken", fmt.Sprint(l.Progress(3, 7, &at, l.now)), result)
 	}
-	f(func(*leader, *wire.ReplicaPosition) {}, "95 true")
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.Sync, at.Flushed = true, 92 }, "92 true")
-	f(func(l *leader, at *wire.ReplicaPosition) { l.SyncMode, at.Flushed = true, 93 }, "93 true")
-	f(func(l *leader, at *wire.ReplicaPosition) { l.FlushAwaited, at.Flushed = 95, 94 }, "94 true")
+	f(func(*leader, *peer.ReplicaPosition) {}, "95 true")
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.Sync, at.Flushed = true, 92 }, "92 true")
+	f(func(l *leader, at *peer.ReplicaPosition) { l.SyncMode, at.Flushed = true, 93 }, "93 true")
+	f(func(l *leader, at *peer.ReplicaPosition) { l.FlushAwaited, at.Flushed = 95, 94 }, "94 true")
 
 	const declined = "0 false"
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.Sync = true }, declined) // less counts than before
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.End = 89 }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.End = 101 }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.LastEpoch-- }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.LeaderEpoch, at.LastEpoch = 1, 1 }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.Start++ }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.Cleaned++ }, declined)
-	f(func(_ *leader, at *wire.ReplicaPosition) { at.Damaged = true }, declined)
-	f(func(l *leader, _ *wire.ReplicaPosition) { l.follower(3).Position.Token = 2 }, declined)
-	f(func(l *leader, _ *wire.ReplicaPosition) { l.follower(3).BrokerEpoch++ }, declined)
-	f(func(l *leader, _ *wire.ReplicaPosition) { l.Disconnect(l.follower(3)) }, declined)
-	f(func(l *leader, _ *wire.ReplicaPosition) { l.assign(2, 1, 2) }, declined)
-	f(func(l *leader, _ *wire.ReplicaPosition) { l.minISR = 3; l.assign(2, 1, 3) }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.Sync = true }, declined) // less counts than before
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.End = 89 }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.End = 101 }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.LastEpoch-- }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.LeaderEpoch, at.LastEpoch = 1, 1 }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.Start++ }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.Cleaned++ }, declined)
+	f(func(_ *leader, at *peer.ReplicaPosition) { at.Damaged = true }, declined)
+	f(func(l *leader, _ *peer.ReplicaPosition) { l.follower(3).Position.Token = 2 }, declined)
+	f(func(l *leader, _ *peer.ReplicaPosition) { l.follower(3).BrokerEpoch++ }, declined)
+	f(func(l *leader, _ *peer.ReplicaPosition) { l.Disconnect(l.follower(3)) }, declined)
+	f(func(l *leader, _ *peer.ReplicaPosition) { l.assign(2, 1, 2) }, declined)
+	f(func(l *leader, _ *peer.ReplicaPosition) { l.minISR = 3; l.assign(2, 1, 3) }, declined)
 }
 
 // A follower whose position commits nothing, because the other one hangs, is neither slow nor behind.

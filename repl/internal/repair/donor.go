@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -33,13 +34,13 @@ func (s *Server) BytesOut() int64 { return s.bytesOut.Load() }
 
 // Serve reads from d on a worker and responds to c. If it returns an error, the
 // caller must respond with it.
-func (s *Server) Serve(c *rpc.Call, req *wire.ReplicaReadRequest, d *Donor) error {
+func (s *Server) Serve(c *rpc.Call, req *peer.ReplicaReadRequest, d *Donor) error {
 	if !s.running.TryTake(1) {
 		return wire.Errorf(wire.CodeBusy, "too many repairs read from this broker")
 	}
 	d.readers.Submit(func() {
 		defer s.running.Give(1)
-		var resp wire.ReplicaReadResponse
+		var resp peer.ReplicaReadResponse
 		err := d.guard.Run("repair read", func() (err error) {
 			resp, err = d.read(req)
 			return err
@@ -76,7 +77,7 @@ func NewDonor(t *Target, readers *sched.Pool) *Donor {
 
 // read returns intact batches of one epoch from req.From on. If it has none,
 // resp.Next is the first offset that it may have.
-func (d *Donor) read(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadResponse, err error) {
+func (d *Donor) read(req *peer.ReplicaReadRequest) (resp peer.ReplicaReadResponse, err error) {
 	v := d.publisher.FetchView()
 	switch {
 	case v.Err != nil:
@@ -84,9 +85,9 @@ func (d *Donor) read(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadRespons
 	case req.RewindEpoch > max(v.Epoch, v.Log.EpochBefore(v.End), 0):
 		return resp, wire.Errorf(wire.CodeBusy, "this replica has not followed the failback of epoch %d yet", req.RewindEpoch)
 	case req.From < v.Start:
-		return wire.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
+		return peer.ReplicaReadResponse{Next: min(v.Start, req.To)}, nil
 	case req.From >= v.End || v.Log.EpochBefore(req.From+1) < req.Epoch:
-		return wire.ReplicaReadResponse{Next: req.To}, nil
+		return peer.ReplicaReadResponse{Next: req.To}, nil
 	}
 	_, epochEnd := v.Log.EpochEnd(v.Log.EpochBefore(req.From + 1))
 	for {
@@ -95,7 +96,7 @@ func (d *Donor) read(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadRespons
 			resp.Data, resp.Next, err = v.Log.IntactBatch(req.From, min(req.To, epochEnd, bad.To))
 		}
 		if len(resp.Data) > 0 && v.Log.Cleaned() < req.Cleaned {
-			return wire.ReplicaReadResponse{}, d.requestCompaction(v, req.Cleaned)
+			return peer.ReplicaReadResponse{}, d.requestCompaction(v, req.Cleaned)
 		}
 		var bad *storage.CorruptRange
 		if !errors.As(err, &bad) {
@@ -103,7 +104,7 @@ func (d *Donor) read(req *wire.ReplicaReadRequest) (resp wire.ReplicaReadRespons
 		}
 		d.publisher.ReportDamage()
 		if bad.From <= req.From {
-			return wire.ReplicaReadResponse{Next: min(max(bad.To, req.From+1), req.To)}, nil
+			return peer.ReplicaReadResponse{Next: min(max(bad.To, req.From+1), req.To)}, nil
 		}
 		epochEnd = bad.From
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/repl/internal/sched"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A job rebuilds one segment beside the running log. Its steps follow each other
@@ -29,7 +30,7 @@ type job struct {
 	segment  *storage.Repair        // the new copy; nil before begin
 	restored []storage.CorruptRange // supplied by donors, ascending
 
-	request      wire.ReplicaReadRequest // for the first range still missing; the fields below describe it
+	request      peer.ReplicaReadRequest // for the first range still missing; the fields below describe it
 	donors       []wire.NodeID           // not yet asked, in-sync ones first
 	lacking      wire.Offset             // the donors asked so far have nothing below
 	inconclusive bool                    // one of them was busy, or is in sync and did not respond
@@ -68,7 +69,7 @@ func (j *job) advance() error {
 	if missing.From == missing.To {
 		return j.finish()
 	}
-	j.request = wire.ReplicaReadRequest{ID: j.target.Name.ID, From: missing.From, To: missing.To, Epoch: epoch, RewindEpoch: j.assignment.RewindEpoch}
+	j.request = peer.ReplicaReadRequest{ID: j.target.Name.ID, From: missing.From, To: missing.To, Epoch: epoch, RewindEpoch: j.assignment.RewindEpoch}
 	if cleaned := j.view.Cleaned(); cleaned > missing.From {
 		j.request.Cleaned = cleaned
 	}
@@ -90,7 +91,7 @@ func (j *job) ask() error {
 		}
 		return errNoDonor
 	}
-	donor, resp := j.donors[0], new(wire.ReplicaReadResponse)
+	donor, resp := j.donors[0], new(peer.ReplicaReadResponse)
 	j.donors = j.donors[1:]
 	j.peers.Read(donor, &j.request, resp, func(body *mem.Buf, err error) {
 		if err == nil {
@@ -106,7 +107,7 @@ func (j *job) ask() error {
 }
 
 // received adds a donor's batches to the segment, or moves on to the next donor.
-func (j *job) received(donor wire.NodeID, resp *wire.ReplicaReadResponse, err error) error {
+func (j *job) received(donor wire.NodeID, resp *peer.ReplicaReadResponse, err error) error {
 	if err == nil && len(resp.Data) > 0 {
 		if b, err := wire.ParseHeader(resp.Data); err == nil && b.LeaderEpoch() > j.request.Epoch {
 			if donor == j.assignment.Leader {

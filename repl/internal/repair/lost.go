@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Lost returns the damaged range at offset, if no in-sync replica could supply it.
@@ -55,11 +56,11 @@ func (r *Repairer) Search(damage storage.CorruptRange, donors []wire.NodeID, sal
 	}
 	log := r.target.Publisher.FetchView().Log
 	epoch, end := log.EpochEnd(log.EpochBefore(damage.From + 1))
-	req := &wire.ReplicaReadRequest{ID: r.target.Name.ID, From: damage.From, To: min(damage.To, end), Epoch: epoch, Salvage: salvage}
+	req := &peer.ReplicaReadRequest{ID: r.target.Name.ID, From: damage.From, To: min(damage.To, end), Epoch: epoch, Salvage: salvage}
 	if cleaned := log.Cleaned(); cleaned > damage.From {
 		req.Cleaned = cleaned
 	}
-	resp := new(wire.ReplicaReadResponse)
+	resp := new(peer.ReplicaReadResponse)
 	r.peers.Read(donors[0], req, resp, func(body *mem.Buf, err error) {
 		if body != nil {
 			defer body.Release()

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var want = logtest.Want
@@ -75,10 +76,10 @@ func (r *replica) Send(m checkpoint.Message) bool {
 
 func (r *replica) Call(_ wire.NodeID, _ fetch.Lane, req, resp wire.Message, done func(*mem.Buf, error)) {
 	var err error = wire.CodeTimeout
-	read := resp.(*wire.ReplicaReadResponse)
+	read := resp.(*peer.ReplicaReadResponse)
 	r.requests++
 	if r.peer != nil {
-		*read, err = r.peer.donor.read(req.(*wire.ReplicaReadRequest))
+		*read, err = r.peer.donor.read(req.(*peer.ReplicaReadRequest))
 	}
 	if r.garbled {
 		read.Data[wire.HeaderSize] ^= 1
@@ -214,7 +215,7 @@ func TestDonorStopsAtItsOwnDamage(t *testing.T) {
 	r := damaged(t)
 	f := func(from wire.Offset, epoch wire.Epoch, hasData bool, next wire.Offset) {
 		t.Helper()
-		resp, err := r.donor.read(&wire.ReplicaReadRequest{From: from, To: 3, Epoch: epoch})
+		resp, err := r.donor.read(&peer.ReplicaReadRequest{From: from, To: 3, Epoch: epoch})
 		want(t, "data, next, error", []any{len(resp.Data) > 0, resp.Next, err}, []any{hasData, next, nil})
 	}
 
@@ -337,16 +338,16 @@ func TestStateStaysIncompleteAfterAFailedInstall(t *testing.T) {
 func TestDonorRefusals(t *testing.T) {
 	r := newReplica(t)
 	r.Append(2)
-	f := func(req wire.ReplicaReadRequest, result string) {
+	f := func(req peer.ReplicaReadRequest, result string) {
 		t.Helper()
 		req.To = 4
 		resp, err := r.donor.read(&req)
 		want(t, "next, error", []any{resp.Next, wire.CodeOf(err)}, result)
 	}
 
-	f(wire.ReplicaReadRequest{RewindEpoch: 2}, "[3 OK]") // it has followed that failback, and sends one epoch
-	f(wire.ReplicaReadRequest{RewindEpoch: 3}, "[0 BUSY]")
-	f(wire.ReplicaReadRequest{Cleaned: 2}, "[0 BUSY]")
+	f(peer.ReplicaReadRequest{RewindEpoch: 2}, "[3 OK]") // it has followed that failback, and sends one epoch
+	f(peer.ReplicaReadRequest{RewindEpoch: 3}, "[0 BUSY]")
+	f(peer.ReplicaReadRequest{Cleaned: 2}, "[0 BUSY]")
 }
 
 // An empty response would say that the donor lacks the records.

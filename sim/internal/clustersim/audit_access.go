@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const auditedTopic = "audited"
@@ -51,7 +51,7 @@ func runAudits(seed uint64, trace io.Writer) world.Report {
 			c.faults.scheduleFaults()
 		}
 		c.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
-			if req.API() != brokerapi.APICopyAudit {
+			if req.API() != peer.APICopyAudit {
 				return 0
 			}
 			return c.Between("late audit copies", 0, 100*time.Millisecond)

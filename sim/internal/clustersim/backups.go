@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -153,7 +154,7 @@ func (w *backups) delayOrders() {
 		switch order, ok := req.(*wire.BackupRequest); {
 		case ok && strings.Contains(order.Body, `"mark-`) && c.OneIn("orders", 12):
 			return c.Between("orders", 0, 400*time.Millisecond)
-		case ok && strings.Contains(order.Body, `"mark-`), req.API() == wire.APIWriteMarkers && c.OneIn("orders", 4):
+		case ok && strings.Contains(order.Body, `"mark-`), req.API() == peer.APIWriteMarkers && c.OneIn("orders", 4):
 			return c.Between("orders", 0, 40*time.Millisecond)
 		case ok && strings.Contains(order.Body, `"copy"`) && c.OneIn("orders", 32):
 			return c.Between("orders", 0, 2500*time.Millisecond)

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -83,7 +83,7 @@ func (w *bank) start() {
 	c.createTopic("accounts", bankPartitions, settings, func(id wire.TopicID) {
 		w.client.createCoordinators(kinds, func() {
 			w.topic, w.ready = id, true
-			c.repeatPeerCalls(wire.APIJoinTxn, new(brokerapi.FlushTxnRequest).API(), wire.APIWriteMarkers)
+			c.repeatPeerCalls(peer.APIJoinTxn, new(peer.FlushTxnRequest).API(), peer.APIWriteMarkers)
 			for n := range int32(bankTellers) {
 				if c.writePath.kafkaProducers && c.OneIn("plan Kafka teller", 2) {
 					w.hireKafka(n, nil)

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // delayTopics writes to a delay topic. Each acknowledged record must reach the target
@@ -82,7 +82,7 @@ func (w *delayTopics) send(id wire.PartitionID, table *ledger.Timetable, due int
 // startTombstones sometimes grows both topics, so that each tombstone goes to all shards and waits for the fences.
 func (w *delayTopics) startTombstones() {
 	c := w.c
-	c.repeatPeerCalls(brokerapi.APICancelInShard)
+	c.repeatPeerCalls(peer.APICancelInShard)
 	c.every("tombstones", 400*time.Millisecond, w.cancelDistant)
 	if c.OneIn("tombstones", 2) {
 		w.grow("alarms", func() { w.grow("later", func() {}) })

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Each target's shard releases bad records under the same producer id, so only one may hold any.
@@ -67,7 +67,7 @@ func TestDelayBatchesSurviveCrashes(t *testing.T) {
 		w.source = create("later", "delay.target=alarms")
 		deferrals := 0
 		s.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
-			if req.API() == brokerapi.APIAwaitDelays {
+			if req.API() == peer.APIAwaitDelays {
 				deferrals++
 			}
 			return 0

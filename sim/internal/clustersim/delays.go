@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const delayPartitions = 2
@@ -27,7 +27,7 @@ func (w *delays) start() {
 	w.c.createTopic("reminders", delayPartitions, anyFlushSettings(w.c), func(id wire.TopicID) {
 		w.client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator, wire.TxnCoordinator}, func() {
 			w.topic = id
-			w.c.repeatPeerCalls(wire.APIRelease, brokerapi.APICancelInShard)
+			w.c.repeatPeerCalls(peer.APIRelease, peer.APICancelInShard)
 			w.c.every("delays", 150*time.Millisecond, w.schedule)
 		})
 	})
@@ -76,8 +76,8 @@ func (w *delays) cancel(n int, id wire.DelayID) {
 
 // cancelKey is cancel by key, now and then in a transaction that is open at the due time.
 func (w *delays) cancelKey(n int, key []byte, due int64) {
-	c, resp := w.c, new(brokerapi.CancelKeysResponse)
-	req := &brokerapi.CancelKeysRequest{Session: wire.DelaySession{ID: c.newID()}, Topic: w.topic, Keys: []brokerapi.CancelledKey{{Key: key}}}
+	c, resp := w.c, new(wire.CancelKeysResponse)
+	req := &wire.CancelKeysRequest{Session: wire.DelaySession{ID: c.newID()}, Topic: w.topic, Keys: []wire.CancelledKey{{Key: key}}}
 	req.FirstAttempt = c.OneIn("delay key attempts", 2) // also in the retries, since no key is scheduled twice
 	finish := func(outcome ledger.Promise) {
 		w.calls--
@@ -99,7 +99,7 @@ func (w *delays) cancelKey(n int, key []byte, due int64) {
 	})
 }
 
-func (w *delays) cancelInTxn(req *brokerapi.CancelKeysRequest, resp wire.Message, done func(ledger.Promise)) {
+func (w *delays) cancelInTxn(req *wire.CancelKeysRequest, resp wire.Message, done func(ledger.Promise)) {
 	c, name, opened := w.c, "cancel-"+string(req.Keys[0].Key), new(wire.InitTxnResponse)
 	end := func(commit bool) {
 		w.client.askShard(coord.TransactionsTopic, name, &wire.EndTxnRequest{Producer: req.Txn, Commit: commit}, new(wire.EndTxnResponse), func(err error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // An injector causes the faults of a run, and keeps them within what the cluster promises to survive.
@@ -80,7 +81,7 @@ func (inj *injector) scheduleFaults() {
 	c.net.jitter = c.OneIn("plan jitter", 2)
 	if c.OneIn("plan late commands", 3) {
 		c.net.hold = func(_, _ wire.NodeID, req wire.Message) time.Duration {
-			if req.API() != wire.APICommand || !c.OneIn("late commands", 3) {
+			if req.API() != peer.APICommand || !c.OneIn("late commands", 3) {
 				return 0
 			}
 			return c.Between("late commands", 0, 1500*time.Millisecond)
@@ -271,9 +272,9 @@ func (inj *injector) outdateProposal(n *node) bool {
 	previous, release, cut := c.net.hold, c.Now.Mono+1500*time.Millisecond, false
 	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
 		switch left := release - c.Now.Mono; {
-		case left > 0 && from != n.id && req.API() == wire.APICommand:
+		case left > 0 && from != n.id && req.API() == peer.APICommand:
 			return left
-		case left > 0 && cut && from == n.id && req.API() == wire.APIReplicaFetch:
+		case left > 0 && cut && from == n.id && req.API() == peer.APIReplicaFetch:
 			return left + 100*time.Millisecond
 		case previous != nil:
 			return previous(from, to, req)
@@ -299,7 +300,7 @@ func (inj *injector) transferWhileLagging(n *node) bool {
 	previous, release := c.net.hold, c.Now.Mono+lag
 	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
 		switch left := release - c.Now.Mono; {
-		case left > 0 && to == n.id && req.API() == wire.APIReplicaFetch:
+		case left > 0 && to == n.id && req.API() == peer.APIReplicaFetch:
 			return left
 		case previous != nil:
 			return previous(from, to, req)

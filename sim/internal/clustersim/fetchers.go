@@ -4,14 +4,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // drawFetchers returns a broker's replica-fetchers: one to four sessions with each leader.
 func (inj *injector) drawFetchers() int { return 1 + inj.c.Rand("fetchers").IntN(4) }
 
 // noteFetch checks that a connection carries one fetcher's requests.
-func (k *conn) noteFetch(r *wire.ReplicaFetchRequest) {
+func (k *conn) noteFetch(r *peer.ReplicaFetchRequest) {
 	c := k.up.c
 	if k.fetches && k.fetcher != r.Fetcher {
 		c.Violate("node %d sent a request of fetcher %d on the wrong connection to node %d", k.up.from, r.Fetcher, k.up.to)

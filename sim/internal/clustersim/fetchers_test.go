@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // withFetchers plays a scenario in which no broker is of an older release.
@@ -21,7 +22,7 @@ func (s scenario) busyConn(follower *node) (found *conn) {
 	previous := s.net.hold
 	defer func() { s.net.hold = previous }()
 	s.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
-		r, ok := req.(*wire.ReplicaFetchRequest)
+		r, ok := req.(*peer.ReplicaFetchRequest)
 		if !ok || r.CatchUp || from != follower.id || len(r.Positions) != 1 || r.Positions[0].ID != s.producer.id || r.Positions[0].Token == 0 {
 			return 0
 		}

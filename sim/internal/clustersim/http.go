@@ -139,7 +139,7 @@ func (r *httpRequest) connect(to wire.NodeID) *conn {
 	return r.w.conns[d]
 }
 
-// relay sends a native request in the envelope that docs/reference/protocol.md describes.
+// relay sends a native request in the envelope that package wire/peer describes.
 func (r *httpRequest) relay(to wire.NodeID, req, resp wire.Message, done func(error)) {
 	v := req.API().MaxVersion()
 	body := wire.Append16(wire.Append16(wire.AppendString(wire.AppendString(nil, ""), "192.0.2.1:1"), req.API()), v)

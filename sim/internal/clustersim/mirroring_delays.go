@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const movedTopic = mirroredTopic + ".delays"
@@ -25,8 +26,8 @@ func (w *movedDelays) start(done func()) {
 	w.source.createTopic(movedTopic, 1, w.target.durableSettings(), func(topic wire.TopicID) {
 		client.createCoordinators([]wire.CoordinatorKind{wire.DelayCoordinator}, func() {
 			w.id.Topic = topic
-			w.source.repeatPeerCalls(wire.APIRelease, wire.APIImportDelays)
-			w.target.repeatPeerCalls(wire.APIImportDelays)
+			w.source.repeatPeerCalls(peer.APIRelease, peer.APIImportDelays)
+			w.target.repeatPeerCalls(peer.APIImportDelays)
 			w.target.every("moved delays", 100*time.Millisecond, func() { w.schedule(client) })
 			done()
 		})

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // strandTxn leaves a transaction open in the old source, with a record that failback
@@ -35,7 +36,7 @@ func (w *mirroring) outdateCoordinator(p *wire.TxnProducer) {
 	node, hold, release := c.image.Partition(c.shardOf(coord.TransactionsTopic, p.TxnID)).Leader, c.net.hold, c.Now.Mono+5*time.Second
 	c.net.hold = func(from, to wire.NodeID, req wire.Message) time.Duration {
 		switch {
-		case to == node && req.API() == wire.APIRaft:
+		case to == node && req.API() == peer.APIRaft:
 			return max(release-c.Now.Mono, 0)
 		case hold != nil:
 			return hold(from, to, req)

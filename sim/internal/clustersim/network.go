@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -238,9 +239,9 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 	api := req.API()
 	x, body := &exchange{done: done}, req.AppendTo(nil, api.MaxVersion())
 	switch r := req.(type) {
-	case *wire.BrokerHeartbeatRequest:
+	case *peer.BrokerHeartbeatRequest:
 		x.padded = r.Padding > 0
-	case *wire.ReplicaFetchRequest:
+	case *peer.ReplicaFetchRequest:
 		k.noteFetch(r)
 	}
 	k.up.send(delay, func() {
@@ -260,7 +261,7 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 		}
 		k.server.received(api)
 	})
-	if r, ok := req.(*wire.RaftRequest); ok && !r.Answer {
+	if r, ok := req.(*peer.RaftRequest); ok && !r.Answer {
 		done(nil, nil)
 		return
 	}
@@ -280,7 +281,7 @@ func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wir
 		return
 	}
 	var delay time.Duration
-	if api := resp.API(); api == wire.APIReplicaFetch || api == wire.APIReplicaRead || x.padded {
+	if api := resp.API(); api == peer.APIReplicaFetch || api == peer.APIReplicaRead || x.padded {
 		delay = k.down.transmit(len(buf.B))
 	}
 	k.down.sendBytes(len(buf.B), delay, func() {

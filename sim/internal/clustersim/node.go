@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -195,7 +196,7 @@ func (p *process) poll() {
 // received follows the arrival of a message. Most carry records, and sparing the
 // metadata loop those makes a run much faster.
 func (p *process) received(api wire.API) {
-	p.metadataIdle = p.metadataIdle && (api == wire.APIProduce || api == wire.APIFetch || api == wire.APIReplicaFetch)
+	p.metadataIdle = p.metadataIdle && (api == wire.APIProduce || api == wire.APIFetch || api == peer.APIReplicaFetch)
 	p.wake()
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/sim/internal/world"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const orderPartitions = 3
@@ -82,8 +83,8 @@ func (w *takeover) start() {
 			return 0
 		}
 	}
-	source.repeatPeerCalls(wire.APIRelease)
-	c.repeatPeerCalls(wire.APIMirrorCut, wire.APIImportDelays, wire.APIOffsetCommit)
+	source.repeatPeerCalls(peer.APIRelease)
+	c.repeatPeerCalls(wire.APIMirrorCut, peer.APIImportDelays, wire.APIOffsetCommit)
 	for n := range int32(orderPartitions) {
 		k := &clerk{takeover: w, client: source.newClient(), number: n}
 		w.clerks = append(w.clerks, k)

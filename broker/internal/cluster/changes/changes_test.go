@@ -8,9 +8,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A link serves requests from its feed, or never responds without one.
@@ -18,7 +18,7 @@ type link struct{ feed *Feed }
 
 func (l *link) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
 	if l.feed != nil {
-		*resp.(*brokerapi.ChangesResponse) = *l.feed.Since(req.(*brokerapi.ChangesRequest))
+		*resp.(*peer.ChangesResponse) = *l.feed.Since(req.(*peer.ChangesRequest))
 		done(nil)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A cluster has a feed for each of its brokers, which share one host's metadata.
@@ -52,9 +52,9 @@ func (c *cluster) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message
 	if to == c.deaf {
 		return
 	}
-	c.feeds[to-1].Serve(req.(*brokerapi.ChangesRequest), func(r *brokerapi.ChangesResponse) {
+	c.feeds[to-1].Serve(req.(*peer.ChangesRequest), func(r *peer.ChangesResponse) {
 		deliver := func() {
-			*resp.(*brokerapi.ChangesResponse) = *r
+			*resp.(*peer.ChangesResponse) = *r
 			done(nil)
 		}
 		if delay := c.delays[to]; delay > 0 {
@@ -164,7 +164,7 @@ func TestPeerThatNeverReads(t *testing.T) {
 func TestRelayQueueIsBounded(t *testing.T) {
 	c, responses := newCluster(t, 1), 0
 	for range maxRelayed + 1 {
-		c.feeds[0].Serve(&brokerapi.ChangesRequest{Relay: true}, func(*brokerapi.ChangesResponse) { responses++ })
+		c.feeds[0].Serve(&peer.ChangesRequest{Relay: true}, func(*peer.ChangesResponse) { responses++ })
 	}
 	early := responses
 	c.Advance(relayGap)

@@ -9,9 +9,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // pollTimeout is how long a Cursor waits for a broker.
@@ -26,7 +26,7 @@ type Cursor struct {
 	config    *Config
 	outages   *outages
 	seen      *coord.Image
-	positions map[wire.NodeID]brokerapi.FeedPosition
+	positions map[wire.NodeID]peer.FeedPosition
 	quiet     bool // the last poll found no change of a log
 }
 
@@ -62,9 +62,9 @@ func (c *Cursor) Poll(done func(Topics)) {
 		return
 	}
 	// The last broker is the least likely to have a voter's work as well.
-	c.ask(brokers[len(brokers)-1], brokerapi.ChangesRequest{Relay: true}, func(resp *brokerapi.ChangesResponse) {
+	c.ask(brokers[len(brokers)-1], peer.ChangesRequest{Relay: true}, func(resp *peer.ChangesResponse) {
 		if resp == nil {
-			resp = new(brokerapi.ChangesResponse)
+			resp = new(peer.ChangesResponse)
 		}
 		c.askAll(brokers, resp.Feeds, finish)
 	})
@@ -82,36 +82,36 @@ func sources(image *coord.Image) (nodes []wire.NodeID) {
 
 // askAll advances the positions, and passes on the topics in no order. It skips the brokers whose
 // place in current holds the position that the cursor has already.
-func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition, done func(Topics)) {
+func (c *Cursor) askAll(brokers []wire.NodeID, current []peer.FeedPosition, done func(Topics)) {
 	if len(brokers) == 0 {
 		done(Topics{All: true})
 		return
 	}
-	old, responses := c.positions, make([]*brokerapi.ChangesResponse, len(brokers))
+	old, responses := c.positions, make([]*peer.ChangesResponse, len(brokers))
 	finished := work.Countdown(len(brokers), func() {
 		var found Topics
-		c.positions = make(map[wire.NodeID]brokerapi.FeedPosition, len(brokers))
+		c.positions = make(map[wire.NodeID]peer.FeedPosition, len(brokers))
 		for i, resp := range responses {
 			node := brokers[i]
 			c.outages.note(node, resp == nil, c.config.Now().Mono)
 			if resp == nil {
 				c.positions[node], found.All = old[node], true
 			} else {
-				c.positions[node] = brokerapi.FeedPosition{Feed: resp.Feed, Position: resp.Position}
+				c.positions[node] = peer.FeedPosition{Feed: resp.Feed, Position: resp.Position}
 				found.IDs = append(found.IDs, slices.DeleteFunc(resp.Topics, c.ignores)...)
 			}
 		}
 		done(found)
 	})
 	for i, node := range brokers {
-		take := func(resp *brokerapi.ChangesResponse) {
+		take := func(resp *peer.ChangesResponse) {
 			responses[i] = resp
 			finished()
 		}
 		if at := old[node]; i < len(current) && current[i] == at {
-			take(&brokerapi.ChangesResponse{Feed: at.Feed, Position: at.Position})
+			take(&peer.ChangesResponse{Feed: at.Feed, Position: at.Position})
 		} else {
-			c.ask(node, brokerapi.ChangesRequest{Feed: at.Feed, Position: at.Position, Records: c.Records}, take)
+			c.ask(node, peer.ChangesRequest{Feed: at.Feed, Position: at.Position, Records: c.Records}, take)
 		}
 	}
 }
@@ -119,14 +119,14 @@ func (c *Cursor) askAll(brokers []wire.NodeID, current []brokerapi.FeedPosition,
 func (c *Cursor) ignores(id wire.TopicID) bool { return id < wire.FirstUserTopic && !c.Records }
 
 // ask passes nil after a failure.
-func (c *Cursor) ask(node wire.NodeID, req brokerapi.ChangesRequest, done func(*brokerapi.ChangesResponse)) {
+func (c *Cursor) ask(node wire.NodeID, req peer.ChangesRequest, done func(*peer.ChangesResponse)) {
 	var ended atomic.Bool
-	end := func(resp *brokerapi.ChangesResponse) {
+	end := func(resp *peer.ChangesResponse) {
 		if !ended.Swap(true) {
 			done(resp)
 		}
 	}
-	resp, cancel := new(brokerapi.ChangesResponse), c.config.Wheel.At(c.config.Now().Mono+pollTimeout, func() { end(nil) })
+	resp, cancel := new(peer.ChangesResponse), c.config.Wheel.At(c.config.Now().Mono+pollTimeout, func() { end(nil) })
 	c.config.Net.Call(node, peernet.Service, &req, resp, func(err error) {
 		if cancel(); err != nil {
 			end(nil)

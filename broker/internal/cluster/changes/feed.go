@@ -6,10 +6,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Config connects a Feed to its broker. No function may block.
@@ -100,7 +100,7 @@ func (f *Feed) prune() {
 }
 
 // Serve responds to a Cursor. done runs on any goroutine, and must not change the response.
-func (f *Feed) Serve(req *brokerapi.ChangesRequest, done func(*brokerapi.ChangesResponse)) {
+func (f *Feed) Serve(req *peer.ChangesRequest, done func(*peer.ChangesResponse)) {
 	if req.Relay {
 		f.relay.serve(done)
 	} else {
@@ -114,7 +114,7 @@ func followed(id wire.TopicID) bool {
 }
 
 // Since returns this broker's changes, the latest first. They include every write that has been acknowledged.
-func (f *Feed) Since(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
+func (f *Feed) Since(req *peer.ChangesRequest) *peer.ChangesResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.watch.Take(nil, f.config.Now()) {
@@ -122,7 +122,7 @@ func (f *Feed) Since(req *brokerapi.ChangesRequest) *brokerapi.ChangesResponse {
 			f.noteLog(p.ID(), v)
 		}
 	}
-	resp := &brokerapi.ChangesResponse{Feed: f.config.ID, Position: f.position}
+	resp := &peer.ChangesResponse{Feed: f.config.ID, Position: f.position}
 	for at := f.order.Back(); at != nil && (req.Feed != resp.Feed || at.Value.(*entry).position > req.Position); at = at.Prev() {
 		if e := at.Value.(*entry); !req.Records || req.Feed != resp.Feed || e.moved > req.Position {
 			resp.Topics = append(resp.Topics, e.topic)

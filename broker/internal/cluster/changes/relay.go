@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -22,12 +22,12 @@ type relay struct {
 	cursor *Cursor // belongs to the running round
 
 	mu      sync.Mutex
-	waiting []func(*brokerapi.ChangesResponse)
+	waiting []func(*peer.ChangesResponse)
 	running bool          // a round is, or its timer is set
 	nextAt  time.Duration // no round begins before
 }
 
-func (r *relay) serve(done func(*brokerapi.ChangesResponse)) {
+func (r *relay) serve(done func(*peer.ChangesResponse)) {
 	r.mu.Lock()
 	full := len(r.waiting) >= maxRelayed
 	if !full {
@@ -35,7 +35,7 @@ func (r *relay) serve(done func(*brokerapi.ChangesResponse)) {
 	}
 	r.mu.Unlock()
 	if full {
-		done(new(brokerapi.ChangesResponse))
+		done(new(peer.ChangesResponse))
 	}
 	r.maybeSchedule()
 }
@@ -57,7 +57,7 @@ func (r *relay) round() {
 	r.mu.Unlock()
 	brokers := sources(c.config.Image())
 	c.askAll(brokers, nil, func(found Topics) {
-		resp := new(brokerapi.ChangesResponse)
+		resp := new(peer.ChangesResponse)
 		if !found.All {
 			for _, node := range brokers {
 				resp.Feeds = append(resp.Feeds, c.positions[node])

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 
 // A sample is a peer's last reading.
 type sample struct {
-	wire.ClockReading
+	peer.ClockReading
 	received time.Duration // on the monotonic clock
 	delay    time.Duration // the longest it can have travelled
 }
@@ -71,9 +72,9 @@ func (a *agreement) continued(now mem.Now) int64 {
 }
 
 // observe replaces a peer's sample.
-func (a *agreement) observe(now mem.Now, peer wire.NodeID, s sample) {
-	last := a.samples[peer]
-	a.samples[peer], a.steps.unheard = s, false
+func (a *agreement) observe(now mem.Now, other wire.NodeID, s sample) {
+	last := a.samples[other]
+	a.samples[other], a.steps.unheard = s, false
 	if !a.settled || last.Machine == 0 {
 		return
 	}
@@ -265,8 +266,8 @@ func (a *agreement) latest(now mem.Now) int64 {
 }
 
 // reading returns what this broker tells its peers.
-func (a *agreement) reading(now mem.Now) wire.ClockReading {
-	r := wire.ClockReading{Machine: max(now.Wall, 1), Time: a.stored, Settled: a.settled, Gaps: a.gaps}
+func (a *agreement) reading(now mem.Now) peer.ClockReading {
+	r := peer.ClockReading{Machine: max(now.Wall, 1), Time: a.stored, Settled: a.settled, Gaps: a.gaps}
 	if a.settled {
 		r.Time = a.continued(now)
 	}

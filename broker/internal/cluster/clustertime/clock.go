@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Clock is one broker's cluster time. It is safe for concurrent use.
@@ -100,7 +101,7 @@ func (c *Clock) Tick(peers int) {
 }
 
 // Observe takes a peer's reading, which has travelled for at most delay.
-func (c *Clock) Observe(peer wire.NodeID, r wire.ClockReading, delay time.Duration) {
+func (c *Clock) Observe(other wire.NodeID, r peer.ClockReading, delay time.Duration) {
 	if delay > sampleLifetime {
 		return
 	}
@@ -108,14 +109,14 @@ func (c *Clock) Observe(peer wire.NodeID, r wire.ClockReading, delay time.Durati
 	defer c.mu.Unlock()
 	r.Gaps = slices.Clone(r.Gaps[max(len(r.Gaps)-maxGaps, 0):])
 	now := c.machine()
-	c.agreement.observe(now, peer, sample{r, now.Mono, delay})
+	c.agreement.observe(now, other, sample{r, now.Mono, delay})
 	if !c.agreement.settled { // this broker may become the controller at any moment
 		c.update()
 	}
 }
 
 // Reading returns what to tell a peer.
-func (c *Clock) Reading() wire.ClockReading {
+func (c *Clock) Reading() peer.ClockReading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.agreement.reading(c.machine())

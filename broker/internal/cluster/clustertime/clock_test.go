@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -222,11 +223,11 @@ func TestDamagedFileAgesNothing(t *testing.T) {
 func TestStartWaitsForADecision(t *testing.T) {
 	c := New(func() mem.Now { return mem.Now{Wall: begin} })
 	c.Tick(4)
-	c.Observe(1, wire.ClockReading{Machine: begin - day.Milliseconds()}, 0)
+	c.Observe(1, peer.ClockReading{Machine: begin - day.Milliseconds()}, 0)
 	if c.TrySettle(4) {
 		t.Fatal("two clocks that differ settled the time")
 	}
-	c.Observe(2, wire.ClockReading{Machine: begin - 1500}, 1600*time.Millisecond)
+	c.Observe(2, peer.ClockReading{Machine: begin - 1500}, 1600*time.Millisecond)
 	if !c.TrySettle(4) {
 		t.Fatal("a third clock did not settle the time")
 	}
@@ -289,7 +290,7 @@ func TestUpgradeOfTwoBrokersAgesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Tick(1)
-	c.Observe(1, wire.ClockReading{Machine: ahead, Time: ahead}, 0)
+	c.Observe(1, peer.ClockReading{Machine: ahead, Time: ahead}, 0)
 	c.TrySettle(1)
 	if got := c.Now().Age(begin); got != 0 {
 		t.Errorf("a fresh record is %d ms old, want 0", got)

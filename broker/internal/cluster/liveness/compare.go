@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -47,7 +48,7 @@ type comparison struct {
 	suspect *session
 	peers   []*session
 	survey  *survey
-	level   func(wire.Delay) time.Duration // of the suspect: steady or peak
+	level   func(peer.Delay) time.Duration // of the suspect: steady or peak
 }
 
 // symptoms returns the ways in which the suspect is far slower, the most specific first.
@@ -201,7 +202,7 @@ func (c comparison) peersCouldCarry(y symptom) bool {
 }
 
 // beyond returns the level of d, or 0 if it is short or the distance of link l explains it.
-func (c comparison) beyond(d wire.Delay, l wire.PeerDelay, roundTrips time.Duration) time.Duration {
+func (c comparison) beyond(d peer.Delay, l peer.PeerDelay, roundTrips time.Duration) time.Duration {
 	if mem.Mutant("distance taken for delay") {
 		roundTrips = 0
 	}
@@ -222,9 +223,9 @@ func median(all []time.Duration) time.Duration {
 
 // delays returns what the broker has measured. A report may be older than for other verdicts,
 // since those of a slow broker come late.
-func (s *session) delays() wire.DelayReport {
+func (s *session) delays() peer.DelayReport {
 	if elapsed(s.heartbeat.silence) > sampleLife {
-		return wire.DelayReport{}
+		return peer.DelayReport{}
 	}
 	return s.report.Delays
 }
@@ -235,14 +236,14 @@ func (s *session) ownDelay() time.Duration {
 	return max(peak(d.Pause), peak(d.Flush), peak(d.Busy))
 }
 
-func (s *session) delayTo(other *session) wire.PeerDelay {
+func (s *session) delayTo(other *session) peer.PeerDelay {
 	l, _ := findLink(s.delays().Peers, other.Node)
 	return l
 }
 
-func findLink(all []wire.PeerDelay, to wire.NodeID) (_ wire.PeerDelay, ok bool) {
-	if i, ok := slices.BinarySearchFunc(all, to, func(l wire.PeerDelay, n wire.NodeID) int { return cmp.Compare(l.Node, n) }); ok {
+func findLink(all []peer.PeerDelay, to wire.NodeID) (_ peer.PeerDelay, ok bool) {
+	if i, ok := slices.BinarySearchFunc(all, to, func(l peer.PeerDelay, n wire.NodeID) int { return cmp.Compare(l.Node, n) }); ok {
 		return all[i], true
 	}
-	return wire.PeerDelay{}, false
+	return peer.PeerDelay{}, false
 }

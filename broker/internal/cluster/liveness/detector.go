@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -65,7 +66,7 @@ func (d *Detector) Observe(unwritable []wire.UUID, silentLeaders []wire.NodeID) 
 }
 
 // Report adds to a heartbeat response this broker's time, and what it cannot reach or write.
-func (d *Detector) Report(resp *wire.BrokerHeartbeatResponse) {
+func (d *Detector) Report(resp *peer.BrokerHeartbeatResponse) {
 	resp.Clock = d.clock.Reading()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -148,8 +149,8 @@ func (d *Detector) submit(c verdict) {
 	})
 }
 
-func heartbeat(wait time.Duration) *wire.BrokerHeartbeatRequest {
-	return &wire.BrokerHeartbeatRequest{WaitMillis: uint32(wait.Milliseconds())}
+func heartbeat(wait time.Duration) *peer.BrokerHeartbeatRequest {
+	return &peer.BrokerHeartbeatRequest{WaitMillis: uint32(wait.Milliseconds())}
 }
 
 // Hold returns how long to hold back the response to a poll that asked for wait. Unless it is
@@ -163,7 +164,7 @@ func Hold(wait, now time.Duration) time.Duration {
 }
 
 func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
-	resp := new(wire.BrokerHeartbeatResponse)
+	resp := new(peer.BrokerHeartbeatResponse)
 	req, sent := heartbeat(wait), d.clock.Now().Mono
 	req.Delays = d.judges.Load()
 	d.peers.Call(node, peernet.Heartbeat, req, resp, func(err error) {
@@ -201,7 +202,7 @@ func (d *Detector) poll(s *session, node wire.NodeID, wait time.Duration) {
 }
 
 func (d *Detector) pollReplicaPort(s *session, node wire.NodeID) {
-	d.peers.Call(node, peernet.ReplicaProbe, heartbeat(usualWait), new(wire.BrokerHeartbeatResponse), func(err error) {
+	d.peers.Call(node, peernet.ReplicaProbe, heartbeat(usualWait), new(peer.BrokerHeartbeatResponse), func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		s.replicaPort.finish(err)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // evidence gives the figures behind each fault of a demotion.
@@ -57,7 +57,7 @@ func (s *session) dirEvidence(dir coord.BrokerDir) string {
 	}
 	wait := duration(s.report.DiskWaitMicros).Round(time.Millisecond)
 	space := "takes no writes"
-	if i := slices.IndexFunc(s.report.Dirs, func(d wire.DirReport) bool { return d.ID == dir.ID }); i >= 0 {
+	if i := slices.IndexFunc(s.report.Dirs, func(d peer.DirReport) bool { return d.ID == dir.ID }); i >= 0 {
 		space = fmt.Sprintf("last had %d of %d MiB free", s.report.Dirs[i].Free>>20, s.report.Dirs[i].Total>>20)
 	}
 	return fmt.Sprintf("%q %s, and the oldest disk operation has waited %v", dir.Path, space, wait)

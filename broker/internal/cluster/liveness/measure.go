@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // hungAfter, with the failure timeout, is how long a disk may stall while those of the
@@ -26,7 +27,7 @@ type meters struct {
 	sent, received rate          // bytes of replication
 
 	diskWait time.Duration   // the age of the oldest running disk operation
-	stalls   []wire.DirStall // replaced as a whole
+	stalls   []peer.DirStall // replaced as a whole
 	hung     []wire.UUID     // likewise
 
 	sharedUntil time.Duration               // until when a stall counts as shared with another broker
@@ -71,7 +72,7 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := &v.meters
-	var stalls []wire.DirStall
+	var stalls []peer.DirStall
 	m.now, m.diskWait = now.Mono, 0
 	for _, dir := range dirs {
 		if dir.Failed() != nil {
@@ -81,7 +82,7 @@ func (d *Detector) Measure(set *repl.Set, dirs []*storage.Dir, now mem.Now) {
 		m.flush.add(flush)
 		m.diskWait = max(m.diskWait, busy)
 		if stalled >= hungAfter {
-			stalls = append(stalls, wire.DirStall{ID: dir.ID(), Micros: micros(stalled)})
+			stalls = append(stalls, peer.DirStall{ID: dir.ID(), Micros: micros(stalled)})
 		}
 		set.SetStalled(dir, v.leadersAtRisk(dir.ID(), stalled))
 	}
@@ -136,7 +137,7 @@ func (v *view) leadersAtRisk(dir wire.UUID, stalled time.Duration) bool {
 // the first sight may follow a pause of the process. While another broker's disk is late too,
 // the cause is probably a shared one, and moving leaders would not help. An idle disk counts as
 // working, because a blocked append leaves the followers nothing to write.
-func (v *view) noteStalls(stalls []wire.DirStall) {
+func (v *view) noteStalls(stalls []peer.DirStall) {
 	m := &v.meters
 	limit := elapsed(v.timeout) + hungAfter
 	shared := slices.ContainsFunc(v.sessions, func(s *session) bool {
@@ -157,8 +158,8 @@ func (v *view) noteStalls(stalls []wire.DirStall) {
 	m.stalls, m.hung = stalls, hung
 }
 
-func stallOf(stalls []wire.DirStall, dir wire.UUID) time.Duration {
-	if i := slices.IndexFunc(stalls, func(s wire.DirStall) bool { return s.ID == dir }); i >= 0 {
+func stallOf(stalls []peer.DirStall, dir wire.UUID) time.Duration {
+	if i := slices.IndexFunc(stalls, func(s peer.DirStall) bool { return s.ID == dir }); i >= 0 {
 		return duration(stalls[i].Micros)
 	}
 	return 0
@@ -201,17 +202,17 @@ func (v *view) metadataHung() bool {
 }
 
 // Delays returns this broker's measurements, for a heartbeat response. It omits the resting links.
-func (d *Detector) Delays() wire.DelayReport {
+func (d *Detector) Delays() peer.DelayReport {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m := &d.view.meters
-	r := wire.DelayReport{
+	r := peer.DelayReport{
 		Pause: m.pause.summary, Flush: m.flush.summary, Busy: m.busy.summary,
 		Sent: m.sent.perSecond, Received: m.received.perSecond, Bandwidth: d.view.trial.result(m.now),
 	}
 	for _, s := range d.view.sessions {
 		if s.Node != d.view.self && s.unneeded < restTicks {
-			r.Peers = append(r.Peers, wire.PeerDelay{
+			r.Peers = append(r.Peers, peer.PeerDelay{
 				Node: s.Node, DistanceMicros: micros(s.distance.longest()), RoundTrip: s.roundTrip.summary, Copy: s.copying.summary,
 			})
 		}

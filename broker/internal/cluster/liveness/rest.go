@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -60,7 +60,7 @@ func (v *view) doubts(r roles) bool {
 }
 
 // corrected reports whether the other clocks overrule the one that was read.
-func corrected(c wire.ClockReading) bool { return c.Settled && c.Time != c.Machine }
+func corrected(c peer.ClockReading) bool { return c.Settled && c.Time != c.Machine }
 
 // maybeRest follows a heartbeat response, and reports whether that was the last one for now.
 func (s *session) maybeRest() bool {

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func rested(t *testing.T, size int) *model {
@@ -73,7 +74,7 @@ func TestDoubtsWakeAllLinks(t *testing.T) {
 	f("a late voter", func(m *model, _ *view) { m.cut = []link{{4, 2}} })
 	f("no controller", func(_ *model, v *view) { v.controller = wire.NoNode })
 	f("a late disk", func(_ *model, v *view) { v.meters.diskWait = time.Second })
-	f("a wrong clock", func(m *model, _ *view) { m.clocks[1] = wire.ClockReading{Settled: true, Machine: 1, Time: 5000} })
+	f("a wrong clock", func(m *model, _ *view) { m.clocks[1] = peer.ClockReading{Settled: true, Machine: 1, Time: 5000} })
 	f("a broken link elsewhere", func(m *model, _ *view) { m.demotions[7] = coord.Demotion{Peers: []wire.NodeID{8}} })
 	f("its own demotion", func(m *model, _ *view) { m.demotions[4] = coord.Demotion{Slow: true} })
 	f("a vote", func(_ *model, v *view) { v.voters = []wire.NodeID{1, 2, 4} })

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -28,7 +28,7 @@ type series struct {
 	times   [parts * partSlots]time.Duration // when each was filled
 	pending time.Duration                    // the longest sample for the next slot; 0: none
 	filled  time.Duration                    // when the last slot was
-	summary wire.Delay
+	summary peer.Delay
 }
 
 // add notes a delay that lasted until now. 0 is no sample.
@@ -40,7 +40,7 @@ func (s *series) advance(now time.Duration) {
 	gap := now - s.filled
 	if s.pending == 0 {
 		if gap > sampleLife {
-			s.summary = wire.Delay{}
+			s.summary = peer.Delay{}
 		}
 		return
 	}
@@ -57,11 +57,11 @@ func (s *series) advance(now time.Duration) {
 	s.forgetEnded(now)
 
 	sorted := s.slots
-	s.summary = wire.Delay{SteadyMicros: math.MaxUint32, PeakMicros: 1}
+	s.summary = peer.Delay{SteadyMicros: math.MaxUint32, PeakMicros: 1}
 	for part := range slices.Chunk(sorted[:], partSlots) {
 		slices.Sort(part)
 		d := micros(part[partSlots-delayedSlots])
-		s.summary = wire.Delay{SteadyMicros: min(s.summary.SteadyMicros, d), PeakMicros: max(s.summary.PeakMicros, d)}
+		s.summary = peer.Delay{SteadyMicros: min(s.summary.SteadyMicros, d), PeakMicros: max(s.summary.PeakMicros, d)}
 	}
 }
 
@@ -84,10 +84,10 @@ func micros(d time.Duration) uint32 { return uint32(min(max(d.Microseconds(), 0)
 
 func duration(micros uint32) time.Duration { return time.Duration(micros) * time.Microsecond }
 
-func steady(d wire.Delay) time.Duration { return duration(d.SteadyMicros) }
+func steady(d peer.Delay) time.Duration { return duration(d.SteadyMicros) }
 
 // peak is 0 only for a delay that is not measured.
-func peak(d wire.Delay) time.Duration { return duration(d.PeakMicros) }
+func peak(d peer.Delay) time.Duration { return duration(d.PeakMicros) }
 
 const (
 	// A route may become longer, but a standing queue raises every round trip too, and makes

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A session is the evidence on one registration of a broker. Durations are in ticks.
@@ -23,7 +24,7 @@ type session struct {
 	resting  bool // no heartbeat is outstanding or due, and the evidence does not age
 
 	refusals int                          // consecutive
-	report   wire.BrokerHeartbeatResponse // the last one
+	report   peer.BrokerHeartbeatResponse // the last one
 	stalled  int                          // for which report.Applied has been behind and unchanged
 
 	deaf      int                 // for which it has reported that it does not hear this broker
@@ -53,7 +54,7 @@ func (p *probe) finish(err error) {
 func (p *probe) silent() bool { return p.silence >= redialTicks }
 
 func newSession(b *coord.Broker, timeout int) *session {
-	return &session{Broker: b, timeout: timeout, report: wire.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
+	return &session{Broker: b, timeout: timeout, report: peer.BrokerHeartbeatResponse{Incarnation: b.Incarnation, Applied: -1}}
 }
 
 // silent reports whether the broker's heartbeats have stopped.
@@ -76,7 +77,7 @@ func (s *session) lacksLink(other *session) bool {
 }
 
 // record notes the outcome of a heartbeat. It returns whether to poll again at once.
-func (s *session) record(resp *wire.BrokerHeartbeatResponse, err error) (again bool) {
+func (s *session) record(resp *peer.BrokerHeartbeatResponse, err error) (again bool) {
 	again = s.heartbeat.open // dial at once when a working connection breaks
 	s.heartbeat.finish(err)
 	if s.refusals++; !errors.Is(err, syscall.ECONNREFUSED) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // dialClientPorts runs for five seconds in which every broker dials the others' client
@@ -66,7 +67,7 @@ func TestDeadProcessIsFencedAtOnce(t *testing.T) {
 		t.Helper()
 		m := newModel(t, 3)
 		for _, err := range outcomes {
-			m.views[0].session(2).record(&wire.BrokerHeartbeatResponse{Incarnation: wire.UUID{9}}, err)
+			m.views[0].session(2).record(&peer.BrokerHeartbeatResponse{Incarnation: wire.UUID{9}}, err)
 		}
 		m.expect(TickInterval, want)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const ms = time.Millisecond
@@ -26,7 +27,7 @@ func TestSeries(t *testing.T) {
 		if got != want {
 			t.Errorf("%s: the highest steady delay is %v, want %v", name, got, want)
 		}
-		if s.advance(time.Hour); s.summary != (wire.Delay{}) {
+		if s.advance(time.Hour); s.summary != (peer.Delay{}) {
 			t.Errorf("%s: an hour later the summary is %+v", name, s.summary)
 		}
 	}
@@ -105,8 +106,8 @@ func TestEvenQueueIsNoDetour(t *testing.T) {
 	f("a new detour that ends", 80*ms, even(80, 16), []time.Duration{40, 1, 9, 1, 9})
 }
 
-func delayOf(d time.Duration) wire.Delay {
-	return wire.Delay{SteadyMicros: micros(d), PeakMicros: micros(d)}
+func delayOf(d time.Duration) peer.Delay {
+	return peer.Delay{SteadyMicros: micros(d), PeakMicros: micros(d)}
 }
 
 // measured returns a model whose brokers report delays of a millisecond, and no replication.
@@ -114,10 +115,10 @@ func measured(t *testing.T, size int) *model {
 	m := newModel(t, size)
 	for i, v := range m.views {
 		v.comparesDelays = true
-		m.delays[i] = wire.DelayReport{Pause: delayOf(ms), Flush: delayOf(ms)}
+		m.delays[i] = peer.DelayReport{Pause: delayOf(ms), Flush: delayOf(ms)}
 		for _, b := range m.brokers {
 			if b.Node != v.self {
-				m.delays[i].Peers = append(m.delays[i].Peers, wire.PeerDelay{Node: b.Node, RoundTrip: delayOf(ms)})
+				m.delays[i].Peers = append(m.delays[i].Peers, peer.PeerDelay{Node: b.Node, RoundTrip: delayOf(ms)})
 			}
 		}
 	}
@@ -286,7 +287,7 @@ func TestSharedStallMayEndUnevenly(t *testing.T) {
 	f := func(stalled, peerWait time.Duration, want int) {
 		t.Helper()
 		v.meters.now, v.session(2).report.DiskWaitMicros = stalled, micros(peerWait)
-		if v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(stalled)}}); len(v.meters.hung) != want {
+		if v.noteStalls([]peer.DirStall{{ID: wire.UUID{1}, Micros: micros(stalled)}}); len(v.meters.hung) != want {
 			t.Fatalf("after %v, %d directories are hung, want %d", stalled, len(v.meters.hung), want)
 		}
 	}
@@ -299,7 +300,7 @@ func TestSharedStallMayEndUnevenly(t *testing.T) {
 func TestStallMustGrow(t *testing.T) {
 	v := measured(t, 3).views[0]
 	for range 2 {
-		v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(4 * time.Second)}})
+		v.noteStalls([]peer.DirStall{{ID: wire.UUID{1}, Micros: micros(4 * time.Second)}})
 	}
 	if len(v.meters.hung) > 0 {
 		t.Fatal("one measurement, read twice, makes a disk hung")
@@ -350,7 +351,7 @@ func TestIdlePeerDoesNotHideASharedStall(t *testing.T) {
 	v := measured(t, 5).views[0]
 	v.session(2).report.DiskWaitMicros = micros(3 * time.Second)
 	for v.meters.now = 3 * time.Second; v.meters.now < 5*time.Second; v.meters.now += HeartbeatInterval {
-		v.noteStalls([]wire.DirStall{{ID: wire.UUID{1}, Micros: micros(v.meters.now)}})
+		v.noteStalls([]peer.DirStall{{ID: wire.UUID{1}, Micros: micros(v.meters.now)}})
 	}
 	if len(v.meters.hung) > 0 {
 		t.Fatal("three idle peers outweigh one whose disk is late too")
@@ -358,7 +359,7 @@ func TestIdlePeerDoesNotHideASharedStall(t *testing.T) {
 }
 
 func TestSlowVoterReportsAClientPort(t *testing.T) {
-	f := func(name string, want bool, slowDown func(*wire.DelayReport)) {
+	f := func(name string, want bool, slowDown func(*peer.DelayReport)) {
 		t.Helper()
 		m := measured(t, 3)
 		slowDown(&m.delays[1])
@@ -370,9 +371,9 @@ func TestSlowVoterReportsAClientPort(t *testing.T) {
 		}
 	}
 
-	f("a slow disk", true, func(d *wire.DelayReport) { d.Flush = delayOf(time.Second) })
-	f("pauses", false, func(d *wire.DelayReport) { d.Pause = delayOf(time.Second) })
-	f("slow links", false, func(d *wire.DelayReport) {
+	f("a slow disk", true, func(d *peer.DelayReport) { d.Flush = delayOf(time.Second) })
+	f("pauses", false, func(d *peer.DelayReport) { d.Pause = delayOf(time.Second) })
+	f("slow links", false, func(d *peer.DelayReport) {
 		for i := range d.Peers {
 			d.Peers[i].RoundTrip = delayOf(time.Second)
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A survey holds the peak delays on the links among the healthy brokers, for one round of comparisons.
@@ -46,7 +46,7 @@ func (y *survey) gather() {
 	}
 }
 
-func (y *survey) add(from, to *brokerLinks, l wire.PeerDelay) {
+func (y *survey) add(from, to *brokerLinks, l peer.PeerDelay) {
 	if d := peak(l.RoundTrip); d > 0 {
 		y.roundTrips = append(y.roundTrips, d)
 		from.roundTrips, to.roundTrips = append(from.roundTrips, d), append(to.roundTrips, d)
@@ -60,7 +60,7 @@ func (y *survey) add(from, to *brokerLinks, l wire.PeerDelay) {
 }
 
 // lateCopy returns the peak delay of records on l, or 0 if it is short or the distance explains it.
-func lateCopy(l wire.PeerDelay) time.Duration {
+func lateCopy(l peer.PeerDelay) time.Duration {
 	return comparison{level: peak}.beyond(l.Copy, l, copyRoundTrips)
 }
 
@@ -109,7 +109,7 @@ func (y *survey) congested(p, suspect *session, least time.Duration) bool {
 	all := y.links[p].late
 	timely, _ := slices.BinarySearch(all, least+1)
 	late := len(all) - timely
-	for _, l := range [...]wire.PeerDelay{p.delayTo(suspect), suspect.delayTo(p)} {
+	for _, l := range [...]peer.PeerDelay{p.delayTo(suspect), suspect.delayTo(p)} {
 		switch {
 		case y.links[suspect] == nil || peak(l.Copy) == 0:
 		case lateCopy(l) > least:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // voterOf returns the view of a voter among brokers whose links have the given delays.
@@ -17,7 +18,7 @@ func voterOf(size wire.NodeID, delay func() time.Duration) *view {
 		s := newSession(&coord.Broker{Registration: coord.Registration{Node: from}, Epoch: 1}, 1)
 		for to := range size {
 			if to != from {
-				s.report.Delays.Peers = append(s.report.Delays.Peers, wire.PeerDelay{Node: to, RoundTrip: delayOf(delay()), Copy: delayOf(delay())})
+				s.report.Delays.Peers = append(s.report.Delays.Peers, peer.PeerDelay{Node: to, RoundTrip: delayOf(delay()), Copy: delayOf(delay())})
 			}
 		}
 		v.sessions = append(v.sessions, s)

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -118,8 +119,8 @@ func (d *Detector) runTrial(from *session, node wire.NodeID, load int64, early b
 }
 
 func (d *Detector) fetchPadding(from *session, node wire.NodeID, bytes int64, done func(bytes int, took, distance time.Duration)) {
-	req := &wire.BrokerHeartbeatRequest{Padding: uint32(min(max(bytes, minPadding), MaxPadding))}
-	began, resp := d.clock.Now().Mono, new(wire.BrokerHeartbeatResponse)
+	req := &peer.BrokerHeartbeatRequest{Padding: uint32(min(max(bytes, minPadding), MaxPadding))}
+	began, resp := d.clock.Now().Mono, new(peer.BrokerHeartbeatResponse)
 	d.peers.Call(node, peernet.CatchUp, req, resp, func(error) {
 		took := d.clock.Now().Mono - began - duration(resp.HeldMicros)
 		d.mu.Lock()

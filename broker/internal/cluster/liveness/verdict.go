@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -112,7 +113,7 @@ func (v *view) pollWait(s *session) time.Duration {
 	return usualWait
 }
 
-func (v *view) report(resp *wire.BrokerHeartbeatResponse) {
+func (v *view) report(resp *peer.BrokerHeartbeatResponse) {
 	resp.Unwritable = v.unwritable
 	resp.DiskWaitMicros, resp.Stalls = micros(v.meters.diskWait), v.meters.stalls
 	for _, s := range v.sessions {

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A model is a set of views that exchange heartbeats. Node 1 is the controller, and
@@ -20,21 +21,21 @@ type model struct {
 	brokers   []*coord.Broker
 	demotions map[wire.NodeID]coord.Demotion
 	versions  []wire.Offset
-	delays    []wire.DelayReport
+	delays    []peer.DelayReport
 	cut       []link
 	paused    wire.NodeID
 	ticks     int
 	leaders   int // of each broker
 	mayRest   bool
-	clocks    []wire.ClockReading
+	clocks    []peer.ClockReading
 	polls     []int                            // that each broker has completed
 	observe   func(poller, polled wire.NodeID) // if set, follows each poll
 }
 
 func newModel(t *testing.T, size int) *model {
 	m := &model{t: t, leaders: 1, demotions: map[wire.NodeID]coord.Demotion{}, versions: make([]wire.Offset, size)}
-	m.delays = make([]wire.DelayReport, size)
-	m.clocks, m.polls = make([]wire.ClockReading, size), make([]int, size)
+	m.delays = make([]peer.DelayReport, size)
+	m.clocks, m.polls = make([]peer.ClockReading, size), make([]int, size)
 	for n := range wire.NodeID(size) {
 		m.views = append(m.views, &view{self: n + 1, controller: 1, timeout: int(MinTimeout / TickInterval), voters: []wire.NodeID{1, 2, 3}})
 		m.brokers = append(m.brokers, &coord.Broker{Registration: coord.Registration{Node: n + 1, Dirs: []coord.BrokerDir{{ID: wire.UUID{1}}}}, Epoch: 1})
@@ -76,7 +77,7 @@ func (m *model) poll(v *view) {
 	for i, s := range v.sessions {
 		due := (m.ticks+i+2*int(v.self))%int(v.pollWait(s)/TickInterval) == 0
 		if due && !s.resting && s.Node != m.paused && !slices.Contains(m.cut, link{v.self, s.Node}) {
-			resp := &wire.BrokerHeartbeatResponse{Applied: m.versions[i], Delays: m.delays[i], Clock: m.clocks[i]}
+			resp := &peer.BrokerHeartbeatResponse{Applied: m.versions[i], Delays: m.delays[i], Clock: m.clocks[i]}
 			m.polls[v.self-1]++
 			m.views[i].report(resp)
 			s.record(resp, nil)
@@ -248,13 +249,13 @@ func TestControllerLinksNeedNotReturnTogether(t *testing.T) {
 }
 
 func TestLoopbackPortOfAnotherHostIsNotProbed(t *testing.T) {
-	f := func(peer, client string, want int) {
+	f := func(peerAddr, client string, want int) {
 		t.Helper()
 		s := newSession(&coord.Broker{Registration: coord.Registration{Listeners: []coord.Listener{
-			{Name: coord.ListenerPeer, Addr: peer}, {Name: coord.ListenerClient, Addr: client},
+			{Name: coord.ListenerPeer, Addr: peerAddr}, {Name: coord.ListenerClient, Addr: client},
 		}}}, 1)
 		if s.trackClientPorts(); len(s.clientPorts) != want {
-			t.Errorf("peer address %s: %d probes of %s, want %d", peer, len(s.clientPorts), client, want)
+			t.Errorf("peer address %s: %d probes of %s, want %d", peerAddr, len(s.clientPorts), client, want)
 		}
 	}
 

@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // BroadcastTimeout bounds the wait for a broker that is failing but not yet fenced.
@@ -59,7 +60,7 @@ func (n *Node) Publish(cmd coord.Command, done func(error)) {
 			done(err)
 			return
 		}
-		n.NotifyAll(&wire.DescribeReplicasRequest{Index: r.Offset}, func() { done(nil) })
+		n.NotifyAll(&peer.DescribeReplicasRequest{Index: r.Offset}, func() { done(nil) })
 	})
 }
 
@@ -69,7 +70,7 @@ func (n *Node) Broadcast(nodes []wire.NodeID, req wire.Message, onResult func(i 
 	finished := work.Countdown(len(nodes), done)
 	for i, node := range nodes {
 		var once sync.Once
-		resp := req.API().NewResponse()
+		resp := peer.NewResponse(req.API())
 		end := func(err error) {
 			once.Do(func() {
 				onResult(i, resp, err)

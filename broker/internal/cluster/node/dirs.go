@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Dirs is a node's data directories. After startup the list only grows; one
@@ -26,7 +27,7 @@ type Dirs struct {
 	unusable []unusableDir
 	absent   []wire.UUID // used before and not open now, but they may return
 
-	reports atomic.Pointer[[]wire.DirReport] // the last measurement of space
+	reports atomic.Pointer[[]peer.DirReport] // the last measurement of space
 
 	grown  atomic.Pointer[[]*storage.Dir] // open and the added ones; nil without any
 	adding sync.Mutex                     // held by AddDir, also while it waits for a disk
@@ -152,13 +153,13 @@ func isDiskFault(err error) bool {
 
 // measure records the space of the directories that take new replicas.
 func (ds *Dirs) measure() {
-	var all []wire.DirReport
+	var all []peer.DirReport
 	for _, d := range ds.forReplicas() {
 		if d.Failed() != nil {
 			continue
 		}
 		if total, free, err := d.FS().Space(d.Path()); err == nil {
-			all = append(all, wire.DirReport{ID: d.ID(), Total: total, Free: free})
+			all = append(all, peer.DirReport{ID: d.ID(), Total: total, Free: free})
 		}
 	}
 	ds.reports.Store(&all)
@@ -182,7 +183,7 @@ func (ds *Dirs) Space(id wire.UUID) (total, free int64) {
 	return -1, -1
 }
 
-func (ds *Dirs) measured() []wire.DirReport {
+func (ds *Dirs) measured() []peer.DirReport {
 	if !ds.config.clustered() {
 		ds.measure()
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // greetSeed fills hello from the join address, and checks that it is another node's
@@ -32,7 +33,7 @@ func greetSeed(c *Config, dial peernet.Dialer, hello *wire.HelloResponse, done f
 			})
 			return
 		}
-		conn.GoBuf(&wire.IntroduceRequest{Node: c.ID}, &wire.IntroduceResponse{}, func(buf *mem.Buf, err error) {
+		conn.GoBuf(&peer.IntroduceRequest{Node: c.ID}, &peer.IntroduceResponse{}, func(buf *mem.Buf, err error) {
 			if buf != nil {
 				buf.Release()
 			}
@@ -64,7 +65,7 @@ func (f *founder) firstVoters() (raft.Members, error) {
 		return raft.Members{}, nil
 	}
 	members := raft.Members{Voters: []raft.Peer{{ID: raft.NodeID(c.ID), Incarnation: raft.UUID(f.disk)}}}
-	responses := make([]*wire.IntroduceResponse, len(c.Founders))
+	responses := make([]*peer.IntroduceResponse, len(c.Founders))
 	if err := f.control.retry("the other nodes of the new cluster", func(done func(error)) { f.introduce(responses, done) }); err != nil {
 		return raft.Members{}, err
 	}
@@ -83,10 +84,10 @@ func (f *founder) firstVoters() (raft.Members, error) {
 
 // introduce fills responses, which is parallel to the founders. It succeeds if one of
 // them holds metadata, or if all can found a cluster at this level.
-func (f *founder) introduce(responses []*wire.IntroduceResponse, done func(error)) {
+func (f *founder) introduce(responses []*peer.IntroduceResponse, done func(error)) {
 	errs := make([]error, len(responses))
 	responded := work.Countdown(len(responses)+1, func() {
-		if slices.ContainsFunc(responses, func(r *wire.IntroduceResponse) bool { return r != nil && !r.Fresh }) {
+		if slices.ContainsFunc(responses, func(r *peer.IntroduceResponse) bool { return r != nil && !r.Fresh }) {
 			errs = nil
 		}
 		done(errors.Join(errs...))
@@ -97,8 +98,8 @@ func (f *founder) introduce(responses []*wire.IntroduceResponse, done func(error
 			responded()
 			continue
 		}
-		r := new(wire.IntroduceResponse)
-		f.net.Call(p.Node, peernet.Raft, &wire.IntroduceRequest{Node: f.config.ID, Incarnation: f.disk}, r, func(err error) {
+		r := new(peer.IntroduceResponse)
+		f.net.Call(p.Node, peernet.Raft, &peer.IntroduceRequest{Node: f.config.ID, Incarnation: f.disk}, r, func(err error) {
 			if errs[i] = err; err != nil {
 				responded()
 				return
@@ -129,8 +130,8 @@ func (c *Config) checkSeed(node wire.NodeID, err error) error {
 
 // AskLevel finds the highest feature level that a node supports.
 func AskLevel(peers peernet.Caller, node wire.NodeID, done func(coord.Level, error)) {
-	resp := new(wire.BrokerHeartbeatResponse)
-	peers.Call(node, peernet.Heartbeat, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
+	resp := new(peer.BrokerHeartbeatResponse)
+	peers.Call(node, peernet.Heartbeat, &peer.BrokerHeartbeatRequest{}, resp, func(err error) {
 		done(coord.Level(resp.MaxLevel), err)
 	})
 }

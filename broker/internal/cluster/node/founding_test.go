@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var founders = []Peer{{1, "a:1"}, {2, "b:1"}, {3, "c:1"}}
@@ -18,11 +19,11 @@ type fakePeers map[wire.NodeID]string
 func (p fakePeers) Call(to wire.NodeID, _ peernet.Channel, _, resp wire.Message, done func(error)) {
 	var err error
 	switch r := resp.(type) {
-	case *wire.IntroduceResponse:
+	case *peer.IntroduceResponse:
 		if r.Fresh = p[to] != "member"; p[to] == "down" {
 			err = wire.CodeTimeout
 		}
-	case *wire.BrokerHeartbeatResponse:
+	case *peer.BrokerHeartbeatResponse:
 		if r.MaxLevel = uint16(coord.MaxLevel); p[to] == "old" {
 			err = wire.CodeUnsupportedVersion
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -43,7 +44,7 @@ func TestPeersReachServicesAfterTheMetadata(t *testing.T) {
 	h := nodetest.New(t)
 	var got []wire.Code
 	call := func(req wire.Message) {
-		rpc.CallLocal(h.Node.ServePeer, req, req.API().NewResponse(), func(_ *mem.Buf, err error) { got = append(got, wire.CodeOf(err)) })
+		rpc.CallLocal(h.Node.ServePeer, req, peer.NewResponse(req.API()), func(_ *mem.Buf, err error) { got = append(got, wire.CodeOf(err)) })
 	}
 	h.Attach(func(*coord.Image) { call(&wire.HealthRequest{}) }, node.Handlers{wire.APIHealth: func(c *rpc.Call) { c.Reply(&wire.HealthResponse{}) }})
 	h.Node.SetState(node.Serving)

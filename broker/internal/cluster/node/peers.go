@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -20,12 +21,12 @@ type Handlers map[wire.API]func(*rpc.Call)
 // route publishes the node's own peer handlers together with those of the services.
 func (n *Node) route(services Handlers) {
 	handlers := Handlers{
-		wire.APIIntroduce:        n.serveIntroduce,
-		wire.APIRaft:             func(c *rpc.Call) { peernet.ServeRaft(c, n.deliverRaft) },
-		wire.APICommand:          n.serveCommand,
-		wire.APIPullMetadata:     n.servePull,
-		wire.APIBrokerHeartbeat:  n.serveHeartbeat,
-		wire.APIDescribeReplicas: n.serveDescribeReplicas,
+		peer.APIIntroduce:        n.serveIntroduce,
+		peer.APIRaft:             func(c *rpc.Call) { peernet.ServeRaft(c, n.deliverRaft) },
+		peer.APICommand:          n.serveCommand,
+		peer.APIPullMetadata:     n.servePull,
+		peer.APIBrokerHeartbeat:  n.serveHeartbeat,
+		peer.APIDescribeReplicas: n.serveDescribeReplicas,
 	}
 	for _, api := range repl.PeerAPIs() {
 		handlers[api] = n.set.ServePeer
@@ -59,11 +60,11 @@ func (n *Node) deliverRaft(m raft.Message, replyTo string) {
 }
 
 func (n *Node) serveIntroduce(c *rpc.Call) {
-	c.Reply(&wire.IntroduceResponse{Incarnation: n.dirs.Metadata().ID(), Fresh: n.coord.Fresh() && n.guard.Index == 0})
+	c.Reply(&peer.IntroduceResponse{Incarnation: n.dirs.Metadata().ID(), Fresh: n.coord.Fresh() && n.guard.Index == 0})
 }
 
 func (n *Node) serveHeartbeat(c *rpc.Call) {
-	var req wire.BrokerHeartbeatRequest
+	var req peer.BrokerHeartbeatRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
@@ -71,7 +72,7 @@ func (n *Node) serveHeartbeat(c *rpc.Call) {
 	c.DropBody()
 	arrived := n.Now().Mono
 	n.After(liveness.Hold(time.Duration(req.WaitMillis)*time.Millisecond, arrived), func() {
-		resp := &wire.BrokerHeartbeatResponse{
+		resp := &peer.BrokerHeartbeatResponse{
 			Incarnation: n.incarnation, Applied: n.reconciler.Applied(), MaxLevel: uint16(coord.MaxLevel), Dirs: *n.dirs.reports.Load(),
 		}
 		n.detector.Report(resp)
@@ -85,7 +86,7 @@ func (n *Node) serveHeartbeat(c *rpc.Call) {
 }
 
 func (n *Node) serveCommand(c *rpc.Call) {
-	var req wire.CommandRequest
+	var req peer.CommandRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
@@ -97,29 +98,29 @@ func (n *Node) serveCommand(c *rpc.Call) {
 	}
 	c.DropBody()
 	n.coord.SubmitHere(cmd, func(r coord.Result, err error) {
-		respond(c, &wire.CommandResponse{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
+		respond(c, &peer.CommandResponse{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
 	})
 }
 
 func (n *Node) servePull(c *rpc.Call) {
-	var req wire.PullMetadataRequest
+	var req peer.PullMetadataRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
 	}
 	if own := n.guard.Serve(req.Body); own != nil {
-		c.Reply(&wire.PullMetadataResponse{Body: own})
+		c.Reply(&peer.PullMetadataResponse{Body: own})
 		return
 	}
 	if n.rejoining() || n.detector.Stale() { // it may hear the controller and yet get no entries
 		c.ReplyError(wire.Errorf(wire.CodeNotLeader, "node %d has no current metadata", n.config.ID))
 		return
 	}
-	n.coord.ServePull(req.Body, func(body []byte, err error) { respond(c, &wire.PullMetadataResponse{Body: body}, err) })
+	n.coord.ServePull(req.Body, func(body []byte, err error) { respond(c, &peer.PullMetadataResponse{Body: body}, err) })
 }
 
 func (n *Node) serveDescribeReplicas(c *rpc.Call) {
-	var req wire.DescribeReplicasRequest
+	var req peer.DescribeReplicasRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
@@ -133,7 +134,7 @@ func (n *Node) serveDescribeReplicas(c *rpc.Call) {
 			c.ReplyError(err)
 			return
 		}
-		var resp wire.DescribeReplicasResponse
+		var resp peer.DescribeReplicasResponse
 		image := n.Image()
 		for _, id := range req.Partitions {
 			resp.Replicas = append(resp.Replicas, n.DescribeReplica(image, id))

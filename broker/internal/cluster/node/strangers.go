@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // foreignFor is how long a refused broker is remembered: several redials.
@@ -119,8 +120,8 @@ func (n *Node) refuseTwin(dial peernet.Dialer, addr string, done func(error)) {
 			return
 		}
 		cancel := n.After(greetTimeout, conn.Close)
-		hello, resp := conn.Hello(), new(wire.BrokerHeartbeatResponse)
-		conn.GoBuf(&wire.BrokerHeartbeatRequest{}, resp, func(buf *mem.Buf, err error) {
+		hello, resp := conn.Hello(), new(peer.BrokerHeartbeatResponse)
+		conn.GoBuf(&peer.BrokerHeartbeatRequest{}, resp, func(buf *mem.Buf, err error) {
 			if buf != nil {
 				buf.Release()
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A transport carries the calls of coord and repl, each on its channel.
@@ -16,16 +17,16 @@ type transport struct{ net *peernet.Network }
 
 // forward passes a command to the controller.
 func (t transport) forward(to wire.NodeID, command []byte, done func(coord.Result, error)) {
-	r := new(wire.CommandResponse)
-	t.net.Call(to, peernet.Command, &wire.CommandRequest{Command: command}, r, func(err error) {
+	r := new(peer.CommandResponse)
+	t.net.Call(to, peernet.Command, &peer.CommandRequest{Command: command}, r, func(err error) {
 		done(coord.Result{Offset: r.Offset, Topic: r.Topic, First: r.First, Count: r.Count}, err)
 	})
 }
 
 // pull reads committed metadata from a voter.
 func (t transport) pull(to wire.NodeID, request []byte, done func([]byte, error)) {
-	r := new(wire.PullMetadataResponse)
-	t.net.Call(to, peernet.Raft, &wire.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
+	r := new(peer.PullMetadataResponse)
+	t.net.Call(to, peernet.Raft, &peer.PullMetadataRequest{Body: request}, r, func(err error) { done(r.Body, err) })
 }
 
 // callReplica carries replica fetches.
@@ -34,7 +35,7 @@ func (t transport) callReplica(to wire.NodeID, lane repl.Lane, req, resp wire.Me
 		t.net.CallBuf(to, peernet.CatchUp, req, resp, done)
 		return
 	}
-	t.net.Fetch(to, req.(*wire.ReplicaFetchRequest), resp, done)
+	t.net.Fetch(to, req.(*peer.ReplicaFetchRequest), resp, done)
 }
 
 // dialer returns the means to connect to other brokers until ctx is done.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 )
 
 // Fetch is CallBuf on the Replication channel, which has a connection for each req.Fetcher.
-func (n *Network) Fetch(to wire.NodeID, req *wire.ReplicaFetchRequest, resp wire.Message, done func(*mem.Buf, error)) {
+func (n *Network) Fetch(to wire.NodeID, req *peer.ReplicaFetchRequest, resp wire.Message, done func(*mem.Buf, error)) {
 	l := n.fetcherLink(to, req.Fetcher)
 	if l == nil {
 		n.CallBuf(to, Replication, req, resp, done)

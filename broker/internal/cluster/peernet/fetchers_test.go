@@ -6,6 +6,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A fetchConn is one of several connections, each with its own calls.
@@ -38,13 +39,13 @@ func (c *fetchConn) answer(err error) {
 	}
 }
 
-func (f *fixture) fetch(req wire.ReplicaFetchRequest) {
+func (f *fixture) fetch(req peer.ReplicaFetchRequest) {
 	f.Fetch(2, &req, nil, func(_ *mem.Buf, err error) { f.outcomes = append(f.outcomes, err) })
 }
 
 // connectFetcher returns a fetcher's connection, on which its first request waits.
 func (f *fixture) connectFetcher(number uint16) *fetchConn {
-	f.fetch(wire.ReplicaFetchRequest{Fetcher: number})
+	f.fetch(peer.ReplicaFetchRequest{Fetcher: number})
 	c := new(fetchConn)
 	f.dials[len(f.dials)-1](c, nil)
 	return c
@@ -66,12 +67,12 @@ func TestConnectionThatIsBrokenAlone(t *testing.T) {
 		c.answer(nil)
 		prepare(c)
 		for _, wait := range waitsMillis {
-			f.fetch(wire.ReplicaFetchRequest{Fetcher: 1, MaxWaitMillis: wait})
+			f.fetch(peer.ReplicaFetchRequest{Fetcher: 1, MaxWaitMillis: wait})
 		}
 		for !c.closed && f.now.Mono < began+time.Minute {
 			if others != nil {
 				others.answer(nil)
-				f.fetch(wire.ReplicaFetchRequest{Fetcher: 2})
+				f.fetch(peer.ReplicaFetchRequest{Fetcher: 2})
 			}
 			f.pass(50 * time.Millisecond)
 		}
@@ -101,11 +102,11 @@ func TestLateResponsesKeepTheirConnection(t *testing.T) {
 	f := newFixture()
 	slow, other := f.connectFetcher(1), f.connectFetcher(2)
 	for range 3 {
-		f.fetch(wire.ReplicaFetchRequest{Fetcher: 1})
+		f.fetch(peer.ReplicaFetchRequest{Fetcher: 1})
 	}
 	for step := 1; step <= 100; step++ {
 		other.answer(nil)
-		f.fetch(wire.ReplicaFetchRequest{Fetcher: 2})
+		f.fetch(peer.ReplicaFetchRequest{Fetcher: 2})
 		if f.pass(50 * time.Millisecond); slow.closed {
 			t.Fatalf("dropped after %v", f.now.Mono)
 		}
@@ -113,7 +114,7 @@ func TestLateResponsesKeepTheirConnection(t *testing.T) {
 			done := slow.pending[0]
 			slow.pending = slow.pending[1:]
 			done(nil, nil)
-			f.fetch(wire.ReplicaFetchRequest{Fetcher: 1})
+			f.fetch(peer.ReplicaFetchRequest{Fetcher: 1})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A fixture is node 1's network with hand-driven time, dials and connection.
@@ -37,7 +38,7 @@ type fakeConn struct{ f *fixture }
 func (c fakeConn) Hello() wire.HelloResponse { return c.f.hello }
 
 func (c fakeConn) GoBuf(req, _ wire.Message, done func(*mem.Buf, error)) {
-	c.f.sent, c.f.pending = append(c.f.sent, req.(*wire.IntroduceRequest).Node), append(c.f.pending, done)
+	c.f.sent, c.f.pending = append(c.f.sent, req.(*peer.IntroduceRequest).Node), append(c.f.pending, done)
 }
 
 func (c fakeConn) Close() {
@@ -54,7 +55,7 @@ func (f *fixture) answer(err error) {
 
 func (f *fixture) call(n wire.NodeID) {
 	for i := range n {
-		f.Call(2, Command, &wire.IntroduceRequest{Node: i}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
+		f.Call(2, Command, &peer.IntroduceRequest{Node: i}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
 	}
 }
 
@@ -129,7 +130,7 @@ func (c slowConn) Transferring(time.Duration) bool { return *c.receiving }
 
 func TestCatchUpTimesOutOnlyWithoutProgress(t *testing.T) {
 	f, receiving := newFixture(), true
-	f.Call(2, CatchUp, &wire.IntroduceRequest{}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
+	f.Call(2, CatchUp, &peer.IntroduceRequest{}, nil, func(err error) { f.outcomes = append(f.outcomes, err) })
 	f.dials[0](slowConn{fakeConn{f}, &receiving}, nil)
 	f.pass(5 * time.Minute)
 	if len(f.outcomes) != 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -72,20 +73,20 @@ func (t *RaftTransport) target(node wire.NodeID) *raftTarget {
 
 func (t *RaftTransport) flush(to *raftTarget) {
 	now, size := t.net.config.Now().Mono, to.bytes
-	req := &wire.RaftRequest{Answer: now >= to.nextProbe, Messages: to.batch}
+	req := &peer.RaftRequest{Answer: now >= to.nextProbe, Messages: to.batch}
 	if req.Answer {
 		to.nextProbe = now + raftProbeEvery
 		req.ReplyTo = t.net.config.Address(t.net.config.Self, Raft)
 	}
 	to.batch, to.bytes = nil, 0
 	to.backlog.Add(size)
-	t.net.Call(to.node, Raft, req, &wire.RaftResponse{}, func(error) { to.backlog.Add(-size) })
+	t.net.Call(to.node, Raft, req, &peer.RaftResponse{}, func(error) { to.backlog.Add(-size) })
 }
 
 // ServeRaft passes the messages of a RaftRequest to deliver and ends the call.
 // replyTo is the sender's address, if the request has it.
 func ServeRaft(c *rpc.Call, deliver func(m raft.Message, replyTo string)) {
-	var req wire.RaftRequest
+	var req peer.RaftRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
@@ -99,7 +100,7 @@ func ServeRaft(c *rpc.Call, deliver func(m raft.Message, replyTo string)) {
 		deliver(m, req.ReplyTo)
 	}
 	if req.Answer {
-		c.Reply(&wire.RaftResponse{})
+		c.Reply(&peer.RaftResponse{})
 	} else {
 		c.NoReply()
 	}

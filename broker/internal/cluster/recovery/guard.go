@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // ErrRejoin ends a process that has stored a newer generation. The next one belongs to it.
@@ -94,8 +95,8 @@ func (g *Guard) Meet(conn peernet.Conn) {
 
 // Exchange sends a generation to a peer, and passes done the peer's own.
 func Exchange(conn peernet.Conn, own Generation, done func(Generation, error)) {
-	resp := new(wire.PullMetadataResponse)
-	conn.GoBuf(&wire.PullMetadataRequest{Body: own.encode()}, resp, func(buf *mem.Buf, err error) {
+	resp := new(peer.PullMetadataResponse)
+	conn.GoBuf(&peer.PullMetadataRequest{Body: own.encode()}, resp, func(buf *mem.Buf, err error) {
 		var other Generation
 		if err == nil {
 			other, err = decode(resp.Body)

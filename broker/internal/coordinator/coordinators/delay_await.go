@@ -8,15 +8,15 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // scanBytes bounds the records that Await holds at once, apart from a larger first batch.
 const scanBytes = 256 << 10
 
 // Await reads what arrives in some partitions of delay topics, and responds when their coordinator should fetch it.
-func (d *Delays) Await(req *brokerapi.AwaitDelaysRequest, reply func(wire.Message, error)) {
+func (d *Delays) Await(req *peer.AwaitDelaysRequest, reply func(wire.Message, error)) {
 	deadline := d.node.Now().Mono + time.Duration(req.MaxWaitMillis)*time.Millisecond
 	d.scanNext(d.coordinator.NewScan(req), deadline, reply)
 }
@@ -54,8 +54,8 @@ func (d *Delays) TakeAll(target *coord.Topic, done func()) {
 	var attempt func()
 	attempt = func() {
 		// A shard catches up before any cancellation, and this one has no keys. Each attempt needs a new session, or it gets the last response again.
-		req := brokerapi.CancelInShardRequest{Session: wire.DelaySession{ID: d.newID()}, Topic: target.ID, FirstAttempt: true}
-		d.coordinator.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
+		req := peer.CancelInShardRequest{Session: wire.DelaySession{ID: d.newID()}, Topic: target.ID, FirstAttempt: true}
+		d.coordinator.CancelKeys(req, func(resp peer.CancelInShardResponse, err error) {
 			if (resp.More || wire.CodeOf(err).Retriable()) && d.node.Now().Mono < deadline {
 				d.node.After(takePause, attempt)
 				return

@@ -2,20 +2,20 @@ package coordinators
 
 import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // CancelKeys cancels the pending records of some keys, in whichever shards they are.
-func (d *Delays) CancelKeys(who *admission.Caller, req *brokerapi.CancelKeysRequest, reply func(wire.Message, error)) {
+func (d *Delays) CancelKeys(who *admission.Caller, req *wire.CancelKeysRequest, reply func(wire.Message, error)) {
 	size := 0
 	for _, k := range req.Keys {
 		size += len(k.Key)
 	}
-	if n := len(req.Keys); n == 0 || n > brokerapi.MaxCancelledKeys || n > 1 && size > brokerapi.MaxCancelledKeyBytes || size > wire.MaxScheduleBytes {
+	if n := len(req.Keys); n == 0 || n > wire.MaxCancelledKeys || n > 1 && size > wire.MaxCancelledKeyBytes || size > wire.MaxScheduleBytes {
 		reply(nil, wire.Errorf(wire.CodeInvalidRequest, "%d keys of %d bytes; want 1 to %d, of at most %s",
-			n, size, brokerapi.MaxCancelledKeys, units.FormatSize(brokerapi.MaxCancelledKeyBytes)))
+			n, size, wire.MaxCancelledKeys, units.FormatSize(wire.MaxCancelledKeyBytes)))
 		return
 	}
 	d.node.Barrier(func(err error) { // a record may be in a partition that has just been added
@@ -26,9 +26,9 @@ func (d *Delays) CancelKeys(who *admission.Caller, req *brokerapi.CancelKeysRequ
 			reply(nil, err)
 			return
 		}
-		all := brokerapi.CancelInShardRequest{Session: req.Session, Txn: req.Txn, Topic: req.Topic, Keys: req.Keys, FirstAttempt: req.FirstAttempt}
-		d.coordinator.CancelKeys(all, func(sum brokerapi.CancelInShardResponse, err error) {
-			reply(&brokerapi.CancelKeysResponse{Cancelled: sum.Cancelled, More: sum.More}, err)
+		all := peer.CancelInShardRequest{Session: req.Session, Txn: req.Txn, Topic: req.Topic, Keys: req.Keys, FirstAttempt: req.FirstAttempt}
+		d.coordinator.CancelKeys(all, func(sum peer.CancelInShardResponse, err error) {
+			reply(&wire.CancelKeysResponse{Cancelled: sum.Cancelled, More: sum.More}, err)
 		})
 	})
 }
@@ -51,6 +51,6 @@ func (d *Delays) admitCancellation(who *admission.Caller, id wire.TopicID, bytes
 }
 
 // CancelInShard serves another broker's CancelKeys, or the tombstones that another shard has taken.
-func (d *Delays) CancelInShard(req *brokerapi.CancelInShardRequest, reply func(wire.Message, error)) {
-	d.coordinator.CancelInShard(req, func(resp brokerapi.CancelInShardResponse, err error) { reply(&resp, err) })
+func (d *Delays) CancelInShard(req *peer.CancelInShardRequest, reply func(wire.Message, error)) {
+	d.coordinator.CancelInShard(req, func(resp peer.CancelInShardResponse, err error) { reply(&resp, err) })
 }

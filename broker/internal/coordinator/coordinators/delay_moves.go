@@ -10,12 +10,13 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Mirrors reads what the metadata says about mirrors.
 type Mirrors interface {
 	// CheckImport fails unless the mirror is still at the step that sent req.
-	CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error
+	CheckImport(image *coord.Image, req *peer.ImportDelaysRequest) error
 	// VoidsDelays returns which delayed records of a copy a failback has yet to quarantine.
 	VoidsDelays(image *coord.Image, topic string) delay.Void
 	// Promoting reports whether the mirror of a copy has begun to make topics writable.
@@ -57,9 +58,9 @@ func (d *Delays) Export(who *admission.Caller, req *wire.ExportDelaysRequest, re
 }
 
 // Import stores what a promotion has exported from the source.
-func (d *Delays) Import(req *wire.ImportDelaysRequest, reply func(wire.Message, error)) {
+func (d *Delays) Import(req *peer.ImportDelaysRequest, reply func(wire.Message, error)) {
 	fence := func() error { return d.mirrors.CheckImport(d.node.Image(), req) }
-	d.coordinator.Import(req, fence, func(err error) { reply(&wire.ImportDelaysResponse{}, err) })
+	d.coordinator.Import(req, fence, func(err error) { reply(&peer.ImportDelaysResponse{}, err) })
 }
 
 // Cancel removes a pending record. It also takes the id that the record had before a
@@ -91,7 +92,7 @@ func (d *Delays) CancelHere(req *wire.CancelDelayRequest, reply func(wire.Messag
 
 // checkRelease refuses a release that was sent before a failback, since its records
 // may have moved.
-func (d *Delays) checkRelease(id wire.PartitionID, req *wire.ReleaseRequest) error {
+func (d *Delays) checkRelease(id wire.PartitionID, req *peer.ReleaseRequest) error {
 	if req.MinEpoch < d.mirroring(id).Failback {
 		return wire.Errorf(wire.CodeBusy, "the release was sent before a failback")
 	}
@@ -113,7 +114,7 @@ func (d *Delays) settleRelease(p *repl.Partition, batch wire.Batch, refusal stri
 			case err != nil || v == nil || !v.Final() || state == nil || state.LeaderEpoch != v.Epoch:
 				reply(nil, unsure)
 			case held:
-				reply(&wire.ReleaseResponse{Epoch: v.Epoch, Base: -1}, nil)
+				reply(&peer.ReleaseResponse{Epoch: v.Epoch, Base: -1}, nil)
 			default:
 				reply(nil, &wire.Error{Code: wire.CodeReadOnly, Message: refusal})
 			}

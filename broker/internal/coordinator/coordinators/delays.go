@@ -20,8 +20,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
@@ -216,7 +216,7 @@ func (d *Delays) noteDelivery(id wire.PartitionID, base wire.Offset, runs []dela
 }
 
 // Release appends due records to a partition that this broker leads.
-func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, error)) {
+func (d *Delays) Release(req *peer.ReleaseRequest, reply func(wire.Message, error)) {
 	partition, err := d.node.Leader(wire.PartitionID{Topic: req.Batch.Topic(), Partition: req.Batch.Partition()})
 	now := d.node.Now()
 	if err == nil {
@@ -239,7 +239,7 @@ func (d *Delays) Release(req *wire.ReleaseRequest, reply func(wire.Message, erro
 		case r.Base < 0: // a live coordinator repeats only its latest batch
 			reply(nil, wire.CodeSequenceReused)
 		default:
-			reply(&wire.ReleaseResponse{Epoch: r.Epoch, Base: r.Base}, nil)
+			reply(&peer.ReleaseResponse{Epoch: r.Epoch, Base: r.Base}, nil)
 		}
 	}
 	d.data.Produce(p)
@@ -278,8 +278,8 @@ func (d *Delays) writeMetrics(w *metrics.Writer) {
 }
 
 // CountOfUser counts the records of one shard that need a user's rights.
-func (d *Delays) CountOfUser(_ *admission.Caller, req *brokerapi.UserDelaysRequest, reply func(wire.Message, error)) {
+func (d *Delays) CountOfUser(_ *admission.Caller, req *wire.UserDelaysRequest, reply func(wire.Message, error)) {
 	d.coordinator.CountOfUser(req.Shard, req.User, func(records int64, err error) {
-		reply(&brokerapi.UserDelaysResponse{Pending: records}, shard.ListingError(err))
+		reply(&wire.UserDelaysResponse{Pending: records}, shard.ListingError(err))
 	})
 }

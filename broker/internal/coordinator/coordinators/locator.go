@@ -5,6 +5,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var topicIDs = [...]wire.TopicID{
@@ -72,7 +73,7 @@ func (l Locator) Call(kind wire.CoordinatorKind, key string, req wire.Message, d
 			done(err)
 			return
 		}
-		l.Node.Net().Call(node, peernet.Service, req, req.API().NewResponse(), done)
+		l.Node.Net().Call(node, peernet.Service, req, peer.NewResponse(req.API()), done)
 	})
 }
 

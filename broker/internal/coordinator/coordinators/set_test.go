@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 type rig struct {
@@ -67,7 +68,7 @@ func TestScheduleAppliesTheTargetsRules(t *testing.T) {
 
 func TestRelease(t *testing.T) {
 	r := newRig(t, "quota.requests=1")
-	f := func(req wire.ReleaseRequest, want wire.Code, end wire.Offset) {
+	f := func(req peer.ReleaseRequest, want wire.Code, end wire.Offset) {
 		t.Helper()
 		req.Batch = r.Batch(r.p.ID(), "k=v")
 		r.Want(want, r.Wait(func(done func(error)) { r.s.Delays.Release(&req, func(_ wire.Message, err error) { done(err) }) }))
@@ -76,13 +77,13 @@ func TestRelease(t *testing.T) {
 		}
 	}
 
-	f(wire.ReleaseRequest{MinEpoch: 9}, wire.CodeNotLeader, 0)
-	f(wire.ReleaseRequest{Due: r.Now().Wall + 10}, wire.CodeBusy, 0)
+	f(peer.ReleaseRequest{MinEpoch: 9}, wire.CodeNotLeader, 0)
+	f(peer.ReleaseRequest{Due: r.Now().Wall + 10}, wire.CodeBusy, 0)
 	for end := range wire.Offset(4) { // the quota was charged when they were scheduled
-		f(wire.ReleaseRequest{}, wire.CodeOK, end+1)
+		f(peer.ReleaseRequest{}, wire.CodeOK, end+1)
 	}
 	r.Must(r.Submit(coord.AlterTopic{ID: r.p.ID().Topic, Set: nodetest.Settings("mirror.role=sealed")}))
-	f(wire.ReleaseRequest{}, wire.CodeReadOnly, 4)
+	f(peer.ReleaseRequest{}, wire.CodeReadOnly, 4)
 }
 
 func TestOffsetsAreNotStagedWithoutTheirCoordinator(t *testing.T) {
@@ -96,7 +97,7 @@ func TestOffsetsAreNotStagedWithoutTheirCoordinator(t *testing.T) {
 func TestReleaseIsNotEarlyIfTheClockIsSetBackBeforeItsAppend(t *testing.T) {
 	for _, step := range []time.Duration{time.Millisecond, 300 * time.Millisecond, time.Hour} {
 		r := newRig(t)
-		req := &wire.ReleaseRequest{Due: r.Now().Wall, Batch: r.Batch(r.p.ID(), "k=v")}
+		req := &peer.ReleaseRequest{Due: r.Now().Wall, Batch: r.Batch(r.p.ID(), "k=v")}
 		r.Must(r.Wait(func(done func(error)) {
 			r.s.Delays.Release(req, func(_ wire.Message, err error) { done(err) })
 			r.StepClock(-step)

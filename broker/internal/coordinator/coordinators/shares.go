@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
@@ -40,24 +40,24 @@ func newShares(c Config, groups *group.Coordinator, txns *Txns) *Shares {
 }
 
 // Load makes the sender the only writer of a share group's state in some partitions.
-func (s *Shares) Load(req *brokerapi.LoadSharesRequest, reply func(wire.Message, error)) {
-	s.groups.LoadShares(req, func(resp *brokerapi.LoadSharesResponse, err error) { reply(resp, err) })
+func (s *Shares) Load(req *peer.LoadSharesRequest, reply func(wire.Message, error)) {
+	s.groups.LoadShares(req, func(resp *peer.LoadSharesResponse, err error) { reply(resp, err) })
 }
 
 // Save stores states, or stages them in the request's transaction.
-func (s *Shares) Save(req *brokerapi.SaveSharesRequest, reply func(wire.Message, error)) {
+func (s *Shares) Save(req *peer.SaveSharesRequest, reply func(wire.Message, error)) {
 	if req.Producer.TxnID == "" {
-		s.groups.SaveShares(req, func(resp *brokerapi.SaveSharesResponse, err error) { reply(resp, err) })
+		s.groups.SaveShares(req, func(resp *peer.SaveSharesResponse, err error) { reply(resp, err) })
 		return
 	}
 	commit := group.TxnCommit{Group: req.Group, Shares: req.States}
-	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(new(brokerapi.SaveSharesResponse), err) })
+	s.txns.StageOffsets(txn.Native(req.Producer), commit, func(err error) { reply(new(peer.SaveSharesResponse), err) })
 }
 
 // ServeResume starts to write the dead letters that an earlier leader has left.
-func (s *Shares) ServeResume(req *brokerapi.ResumeSharesRequest, reply func(wire.Message, error)) {
+func (s *Shares) ServeResume(req *peer.ResumeSharesRequest, reply func(wire.Message, error)) {
 	s.Resume(*req)
-	reply(new(brokerapi.ResumeSharesResponse), nil)
+	reply(new(peer.ResumeSharesResponse), nil)
 }
 
 var errNotHandlerTopic = wire.Errorf(wire.CodeInvalidRequest, "a broker writes only dead letters, and trims only retry topics")

@@ -9,20 +9,20 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Releases wait during a request, so it ends with the page that reaches one of these.
 const (
-	maxCancelledPages = 2 * brokerapi.MaxCancelledKeys
+	maxCancelledPages = 2 * wire.MaxCancelledKeys
 	maxStagedAtOnce   = 1 << 13 // records
 )
 
 // CancelKeys carries out req in each shard that the topic's partitions use, and adds up the responses.
 // After an error it may have taken effect in some. req.FirstAttempt requires a barrier since the request arrived.
-func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
+func (c *Coordinator) CancelKeys(req peer.CancelInShardRequest, done func(peer.CancelInShardResponse, error)) {
 	image := c.config.Topics.Image()
 	topic, store := image.TopicByID(req.Topic), image.TopicByID(coord.DelaysTopic)
 	var shards []int32
@@ -31,7 +31,7 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 			shards = append(shards, s)
 		}
 	}
-	responses, errs := make([]brokerapi.CancelInShardResponse, len(shards)), make([]error, len(shards))
+	responses, errs := make([]peer.CancelInShardResponse, len(shards)), make([]error, len(shards))
 	finished := work.Countdown(len(shards)+1, func() {
 		sum, err := addUp(responses, len(req.Keys)), cmp.Or(errs...)
 		if code := wire.CodeOf(err); err != nil && (code.Retriable() || !code.Definite()) {
@@ -60,7 +60,7 @@ func (c *Coordinator) CancelKeys(req brokerapi.CancelInShardRequest, done func(b
 	finished()
 }
 
-func addUp(responses []brokerapi.CancelInShardResponse, keys int) (sum brokerapi.CancelInShardResponse) {
+func addUp(responses []peer.CancelInShardResponse, keys int) (sum peer.CancelInShardResponse) {
 	sum.Found, sum.TakenUntil = make([]bool, keys), math.MaxInt64
 	for _, r := range responses {
 		sum.Cancelled, sum.More = sum.Cancelled+r.Cancelled, sum.More || r.More
@@ -81,8 +81,8 @@ func (c *Coordinator) countMisses(found []bool) {
 }
 
 // CancelInShard serves a request of CancelKeys. One without keys and Via only takes all that the delay topics hold.
-func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done func(brokerapi.CancelInShardResponse, error)) {
-	fail := func(err error) { done(brokerapi.CancelInShardResponse{}, err) }
+func (c *Coordinator) CancelInShard(req *peer.CancelInShardRequest, done func(peer.CancelInShardResponse, error)) {
+	fail := func(err error) { done(peer.CancelInShardResponse{}, err) }
 	switch {
 	case req.Via == "":
 		c.shards.DoAt(req.Shard, func(m *machine) {
@@ -97,17 +97,17 @@ func (c *Coordinator) CancelInShard(req *brokerapi.CancelInShardRequest, done fu
 }
 
 // cancelKeys serves a client. Most shards have none of the keys, and need not join its transaction.
-func (m *machine) cancelKeys(req *brokerapi.CancelInShardRequest, o outage, done func(brokerapi.CancelInShardResponse, error)) {
+func (m *machine) cancelKeys(req *peer.CancelInShardRequest, o outage, done func(peer.CancelInShardResponse, error)) {
 	k := newKeyCancellation(m, req)
 	k.outage = o
-	known := slices.ContainsFunc(req.Keys, func(key brokerapi.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 })
+	known := slices.ContainsFunc(req.Keys, func(key wire.CancelledKey) bool { return len(m.index.find(hashKey(req.Topic, key.Key))) > 0 })
 	switch {
 	case !known && o == noOutage && k.mayWriteNothing():
 		m.shard.Commit(func(err error) { done(k.resp, err) }) // the removal of a key's last page may be in flight
 	case !known || req.Txn.TxnID == "":
 		k.serve(done)
 	default:
-		m.verify(req.Txn, req.Topic, func(err error) { done(brokerapi.CancelInShardResponse{}, err) }, func(txn transaction) {
+		m.verify(req.Txn, req.Topic, func(err error) { done(peer.CancelInShardResponse{}, err) }, func(txn transaction) {
 			k.staged = &stagedCancel{txn: txn}
 			k.serve(done)
 		})
@@ -132,8 +132,8 @@ func continues(last wire.ScheduleResponse) bool { return last.First == 1 }
 // A keyCancellation is one request's work in a shard.
 type keyCancellation struct {
 	cancellation
-	req    *brokerapi.CancelInShardRequest
-	resp   brokerapi.CancelInShardResponse
+	req    *peer.CancelInShardRequest
+	resp   peer.CancelInShardResponse
 	staged *stagedCancel // nil outside a transaction
 	pages  int           // that had a match
 
@@ -141,15 +141,15 @@ type keyCancellation struct {
 	outage    outage // of a delay topic: the client must ask again, or gets an error
 }
 
-func newKeyCancellation(m *machine, req *brokerapi.CancelInShardRequest) *keyCancellation {
-	return &keyCancellation{cancellation: cancellation{m: m}, req: req, resp: brokerapi.CancelInShardResponse{Found: make([]bool, len(req.Keys))}}
+func newKeyCancellation(m *machine, req *peer.CancelInShardRequest) *keyCancellation {
+	return &keyCancellation{cancellation: cancellation{m: m}, req: req, resp: peer.CancelInShardResponse{Found: make([]bool, len(req.Keys))}}
 }
 
 // serve stores Cancelled and More in the two numbers of the session's result.
-func (k *keyCancellation) serve(done func(brokerapi.CancelInShardResponse, error)) {
+func (k *keyCancellation) serve(done func(peer.CancelInShardResponse, error)) {
 	m, hasSession := k.m, k.req.Via == ""
 	repeated := func(r wire.ScheduleResponse, err error) {
-		done(brokerapi.CancelInShardResponse{Cancelled: r.Now, More: r.First != 0}, err)
+		done(peer.CancelInShardResponse{Cancelled: r.Now, More: r.First != 0}, err)
 	}
 	if hasSession && !mem.Mutant("cancellation by key repeated") && !m.admit(k.req.Session, repeated) {
 		return
@@ -203,7 +203,7 @@ func (k *keyCancellation) run() (err error) {
 	return err
 }
 
-func (k *keyCancellation) cancelKey(key brokerapi.CancelledKey) error {
+func (k *keyCancellation) cancelKey(key wire.CancelledKey) error {
 	h := hashKey(k.req.Topic, key.Key)
 	pages := slices.DeleteFunc(k.m.index.find(h), func(p *page) bool { return !k.concerns(p) })
 	// A key that is used again and again must not lead to all the pages that once had it.
@@ -257,7 +257,7 @@ func (k *keyCancellation) concerns(p *page) bool {
 	return k.req.Grown
 }
 
-func (k *keyCancellation) matches(p *page, e entry, key brokerapi.CancelledKey) bool {
+func (k *keyCancellation) matches(p *page, e entry, key wire.CancelledKey) bool {
 	switch own := e.key(); {
 	case own == nil || !bytes.Equal(own, key.Key):
 		return false

@@ -8,24 +8,24 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
-func (r *rig) keysRequest(keys ...string) *brokerapi.CancelInShardRequest {
+func (r *rig) keysRequest(keys ...string) *peer.CancelInShardRequest {
 	r.session.Sequence++
-	req := &brokerapi.CancelInShardRequest{Session: r.session, Txn: r.txn, Topic: 2000}
+	req := &peer.CancelInShardRequest{Session: r.session, Txn: r.txn, Topic: 2000}
 	for _, key := range keys {
-		req.Keys = append(req.Keys, brokerapi.CancelledKey{Key: []byte(key)})
+		req.Keys = append(req.Keys, wire.CancelledKey{Key: []byte(key)})
 	}
 	return req
 }
 
-func (r *rig) cancelKeys(want wire.Code, req *brokerapi.CancelInShardRequest) (resp brokerapi.CancelInShardResponse) {
+func (r *rig) cancelKeys(want wire.Code, req *peer.CancelInShardRequest) (resp peer.CancelInShardResponse) {
 	r.t.Helper()
 	r.expect(want, func(done func(error)) {
-		r.c.CancelInShard(req, func(got brokerapi.CancelInShardResponse, err error) {
+		r.c.CancelInShard(req, func(got peer.CancelInShardResponse, err error) {
 			resp = got
 			done(err)
 		})
@@ -65,14 +65,14 @@ func TestTombstoneOfAnotherPartitionOrCluster(t *testing.T) {
 		r.produce(rec)
 	}
 	r.takeAll()
-	req := &brokerapi.CancelInShardRequest{Topic: 2000, Via: "later", Partition: 1, Keys: []brokerapi.CancelledKey{{Key: []byte("k"), Time: 3}}}
+	req := &peer.CancelInShardRequest{Topic: 2000, Via: "later", Partition: 1, Keys: []wire.CancelledKey{{Key: []byte("k"), Time: 3}}}
 	r.cancelKeys(wire.CodeOK, req)
 	req.Grown, req.Keys[0].Time = true, 1
 	r.cancelKeys(wire.CodeOK, req)
 
 	returned := wire.MovedDelay{Due: r.now().Wall + 15_000, Via: "later", Body: appendBody(nil, &wire.Record{Time: 1, Key: []byte("r"), Value: []byte("returned")})}
 	r.expect(wire.CodeOK, func(done func(error)) {
-		r.c.Import(&wire.ImportDelaysRequest{Target: laterRoute.TargetPartition(), Records: []wire.MovedDelay{returned}}, unfenced, done)
+		r.c.Import(&peer.ImportDelaysRequest{Target: laterRoute.TargetPartition(), Records: []wire.MovedDelay{returned}}, unfenced, done)
 	})
 	r.mirroring.Failback = 1
 	r.produce(tombstone("r"))
@@ -215,7 +215,7 @@ func TestContinuedCancellationMissesAKeyOnce(t *testing.T) {
 
 func TestCopyErasesItsOwnImportedRecords(t *testing.T) {
 	r := newRig(t)
-	req := &wire.ImportDelaysRequest{Target: laterRoute.TargetPartition()}
+	req := &peer.ImportDelaysRequest{Target: laterRoute.TargetPartition()}
 	for i, key := range []string{"paid", "unpaid"} {
 		req.Records = append(req.Records, wire.MovedDelay{Due: r.now().Wall + 900_000, Serial: int64(i), Body: appendBody(nil, &wire.Record{Key: []byte(key)})})
 	}

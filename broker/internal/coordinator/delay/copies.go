@@ -7,9 +7,9 @@ import (
 	"unique"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A standby keeps copies of its source's pages. They are stored like the pages of a transaction
@@ -183,7 +183,7 @@ func (c *Coordinator) Activate(id wire.PartitionID, spans []Span, boundary wire.
 
 // CancelCopied applies the tombstones that the source had not taken at its cut, in the shard of one
 // target. req has the source's serial. The caller repeats it while done reports more.
-func (c *Coordinator) CancelCopied(id wire.PartitionID, req brokerapi.CancelInShardRequest, fence func() error, done func(more bool, err error)) {
+func (c *Coordinator) CancelCopied(id wire.PartitionID, req peer.CancelInShardRequest, fence func() error, done func(more bool, err error)) {
 	req.Topic, req.Below = id.Topic, req.Below-MoveShift
 	more := false
 	c.forMirror(c.Shard(id), fence, func(m *machine) error {

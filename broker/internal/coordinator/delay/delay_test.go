@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A rig is a coordinator with one shard, and targets that detect duplicates.
@@ -82,7 +83,7 @@ func (r *rig) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, don
 		}
 		return
 	}
-	b := req.(*wire.ReleaseRequest).Batch
+	b := req.(*peer.ReleaseRequest).Batch
 	t := &r.targets[b.Partition()]
 	_, _, sequence := b.Producer()
 	err := t.refuse

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A steady stream of records that are due much later is taken in batches. Between two fetches, the shard
@@ -22,7 +22,7 @@ import (
 const (
 	batchWait       = 5 * time.Second // the longest deferral
 	batchBytes      = intakeBytes / 2 // so that one fetch and one step take the whole batch
-	batchTombstones = brokerapi.MaxCancelledKeys * 3 / 4
+	batchTombstones = wire.MaxCancelledKeys * 3 / 4
 
 	// batchAfter is for how long a stream must have had nothing urgent. A few writes are thus taken at once.
 	batchAfter = time.Second
@@ -55,8 +55,8 @@ type stream struct {
 	trimAt    time.Duration // the earliest time for the next trim
 	untrimmed int           // bytes
 
-	deferral *brokerapi.AwaitDelaysRequest // in flight, or nil
-	deferred []*intake                     // by the last deferral
+	deferral *peer.AwaitDelaysRequest // in flight, or nil
+	deferred []*intake                // by the last deferral
 }
 
 func (s *intakes) stream(node wire.NodeID) *stream {
@@ -163,7 +163,7 @@ func (s *intakes) maybeDefer(f *intakeFetch) bool {
 	for _, in := range f.intakes {
 		in.fetch, in.deferred, in.coveredUntil = nil, true, req.Until
 	}
-	var resp brokerapi.AwaitDelaysResponse
+	var resp peer.AwaitDelaysResponse
 	m.c.config.Net.Call(f.node, peernet.Service, req, &resp, func(err error) {
 		m.shard.Post(func() {
 			if st.deferral != req {
@@ -179,9 +179,9 @@ func (s *intakes) maybeDefer(f *intakeFetch) bool {
 }
 
 // newDeferral returns nil if the leader could not tell which of f's records are urgent.
-func (s *intakes) newDeferral(f *intakeFetch) *brokerapi.AwaitDelaysRequest {
+func (s *intakes) newDeferral(f *intakeFetch) *peer.AwaitDelaysRequest {
 	m, topics := s.m, s.m.c.config.Topics
-	req := &brokerapi.AwaitDelaysRequest{MaxWaitMillis: uint32(batchWait.Milliseconds()), Until: m.c.Now().Wall + (batchWait + urgentWithin).Milliseconds()}
+	req := &peer.AwaitDelaysRequest{MaxWaitMillis: uint32(batchWait.Milliseconds()), Until: m.c.Now().Wall + (batchWait + urgentWithin).Milliseconds()}
 	keys := urgentKeys{m: m, until: req.Until}
 	for i, in := range f.intakes {
 		maxBatchBytes, w, err := topics.Admit(in.Route)
@@ -190,7 +190,7 @@ func (s *intakes) newDeferral(f *intakeFetch) *brokerapi.AwaitDelaysRequest {
 			return nil
 		}
 		from := f.req.Partitions[i]
-		req.Partitions = append(req.Partitions, brokerapi.AwaitedPartition{ID: in.Source, Offset: from.Offset, LastEpoch: from.LastEpoch, MaxBatchBytes: uint32(maxBatchBytes)})
+		req.Partitions = append(req.Partitions, peer.AwaitedPartition{ID: in.Source, Offset: from.Offset, LastEpoch: from.LastEpoch, MaxBatchBytes: uint32(maxBatchBytes)})
 	}
 	slices.Sort(keys.sums)
 	req.Keys = slices.Compact(keys.sums)
@@ -383,15 +383,15 @@ func (s *step) urgent(until int64) bool {
 type Scan struct {
 	// Positions is where to read next, read committed.
 	Positions []wire.FetchPartition
-	Response  brokerapi.AwaitDelaysResponse
+	Response  peer.AwaitDelaysResponse
 
 	c                 *Coordinator
-	req               *brokerapi.AwaitDelaysRequest
+	req               *peer.AwaitDelaysRequest
 	bytes, tombstones int
 }
 
 // NewScan returns a scan that uses req until its end.
-func (c *Coordinator) NewScan(req *brokerapi.AwaitDelaysRequest) *Scan {
+func (c *Coordinator) NewScan(req *peer.AwaitDelaysRequest) *Scan {
 	s := &Scan{c: c, req: req}
 	for _, p := range req.Partitions {
 		s.Positions = append(s.Positions, wire.FetchPartition{
@@ -403,7 +403,7 @@ func (c *Coordinator) NewScan(req *brokerapi.AwaitDelaysRequest) *Scan {
 
 // Add takes one result for each position, and reports whether the scan must continue. Results without records end it.
 func (s *Scan) Add(results []wire.FetchResult) (more bool, _ error) {
-	cancelsDue := func(k brokerapi.CancelledKey) bool {
+	cancelsDue := func(k wire.CancelledKey) bool {
 		_, found := slices.BinarySearch(s.req.Keys, keySum(k.Key))
 		return found
 	}

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // roundTrip is how long a request to the leader of a streamRig's delay topic takes.
@@ -78,7 +78,7 @@ func (r *streamRig) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Me
 			resp.(*wire.FetchResponse).Partitions = r.read(from)
 			return from < r.topic.end && !r.unready || expired(req.MaxWaitMillis), nil
 		}
-	case *brokerapi.AwaitDelaysRequest:
+	case *peer.AwaitDelaysRequest:
 		scan := r.c.NewScan(req)
 		serve = func() (bool, error) {
 			if r.old {
@@ -89,7 +89,7 @@ func (r *streamRig) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Me
 				return false, nil
 			}
 			more, err := scan.Add(r.read(from))
-			*resp.(*brokerapi.AwaitDelaysResponse) = scan.Response
+			*resp.(*peer.AwaitDelaysResponse) = scan.Response
 			return !more || expired(req.MaxWaitMillis), err
 		}
 	default:
@@ -138,7 +138,7 @@ func (r *streamRig) stream(d time.Duration, perSecond int) {
 // untilDeferred streams until a deferral has just begun.
 func (r *streamRig) untilDeferred() {
 	r.t.Helper()
-	deferral := func() (req *brokerapi.AwaitDelaysRequest) {
+	deferral := func() (req *peer.AwaitDelaysRequest) {
 		r.inspect(func(m *machine) { req = m.intakes.stream(1).deferral })
 		return req
 	}
@@ -192,7 +192,7 @@ func TestCancellationWithoutKeysTakesEveryRecord(t *testing.T) {
 		prepare(r)
 		r.produce(timeout("last", "order", halfAnHour))
 		taken := int64(-1)
-		r.c.CancelInShard(&brokerapi.CancelInShardRequest{Topic: 2000}, func(brokerapi.CancelInShardResponse, error) { taken = r.c.scheduled.Load() })
+		r.c.CancelInShard(&peer.CancelInShardRequest{Topic: 2000}, func(peer.CancelInShardResponse, error) { taken = r.c.scheduled.Load() })
 		r.run(maxIntakeSilence)
 		if want := int64(r.orders + 2); taken != want {
 			t.Errorf("%s: %d of %d records were taken before the response", name, taken, want)
@@ -209,7 +209,7 @@ func TestCancellationWithoutKeysAsksForMoreWhileRecordsRemain(t *testing.T) {
 		r := newStreamRig(t)
 		prepare(r)
 		more := false
-		r.c.CancelInShard(&brokerapi.CancelInShardRequest{Topic: 2000}, func(resp brokerapi.CancelInShardResponse, err error) { more = resp.More && err == nil })
+		r.c.CancelInShard(&peer.CancelInShardRequest{Topic: 2000}, func(resp peer.CancelInShardResponse, err error) { more = resp.More && err == nil })
 		r.run(2 * maxIntakeSilence)
 		if !more {
 			t.Errorf("%s: the response does not ask for another request", name)
@@ -352,7 +352,7 @@ func TestRequestsSeePostponedRecords(t *testing.T) {
 
 	r.produce(timeout("b", "b", halfAnHour))
 	await(2*roundTrip, wire.CodeOK, func(done func(error)) {
-		r.c.CancelInShard(r.firstAttempt("b"), func(resp brokerapi.CancelInShardResponse, err error) {
+		r.c.CancelInShard(r.firstAttempt("b"), func(resp peer.CancelInShardResponse, err error) {
 			if resp.Cancelled != 1 {
 				t.Errorf("cancelled %d records", resp.Cancelled)
 			}
@@ -383,7 +383,7 @@ func (r *streamRig) cancelAll(key string, meanwhile func()) (cancelled int64, to
 	began, finished := r.Now().Mono, false
 	var send func()
 	send = func() {
-		r.c.CancelInShard(r.firstAttempt(key), func(resp brokerapi.CancelInShardResponse, err error) {
+		r.c.CancelInShard(r.firstAttempt(key), func(resp peer.CancelInShardResponse, err error) {
 			if err != nil {
 				r.t.Errorf("cancel: %v", err)
 			}
@@ -438,7 +438,7 @@ func TestCancellationFailsWhileRecordsAreStranded(t *testing.T) {
 		r.Elect()
 		r.run(urgentWithin + time.Second)
 		got := fmt.Errorf("no response")
-		r.c.CancelInShard(r.firstAttempt("first"), func(_ brokerapi.CancelInShardResponse, err error) { got = err })
+		r.c.CancelInShard(r.firstAttempt("first"), func(_ peer.CancelInShardResponse, err error) { got = err })
 		r.run(maxIntakeSilence + roundTrip)
 		if cancelled, _ := r.cancelAll("first", func() { r.down = false }); wire.CodeOf(got) != want || cancelled != 0 {
 			t.Errorf("got %v, want %v; the request left %d records that it could reach", got, want, cancelled)

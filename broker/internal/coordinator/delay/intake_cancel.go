@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxIntakeSilence is for how long due records wait for an intake that is behind and makes no progress.
@@ -21,7 +21,7 @@ const maxIntakeSilence = time.Second
 var errUnfinished = errors.New("cancellations are under way")
 
 func (s *step) addTombstone(rec *wire.Record) {
-	key := brokerapi.CancelledKey{Key: bytes.Clone(rec.Key), Time: rec.Time}
+	key := wire.CancelledKey{Key: bytes.Clone(rec.Key), Time: rec.Time}
 	s.keys, s.below = append(s.keys, key), append(s.below, s.firstSerial+s.count())
 	s.bytes += len(key.Key)
 	s.firstTombstone, s.lastTombstone = cmp.Or(s.firstTombstone, s.appended), s.appended
@@ -70,7 +70,7 @@ func (s *intakes) cancel(in *intake, st *step) error {
 		s.setBehind(in, true)
 		return errOldMetadata
 	}
-	req := brokerapi.CancelInShardRequest{
+	req := peer.CancelInShardRequest{
 		Topic: in.Target, Keys: st.keys, Via: st.writer.Via, Partition: in.Source.Partition, Below: math.MaxInt64, Grown: in.grown(image),
 	}
 	if in.cancelling == nil {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Once partitions have been added, a key may have records in another partition than its tombstone. So tombstones go to
@@ -71,12 +71,12 @@ func (s *intakes) routesOf(f feed) (routes []Route) {
 }
 
 // forward sends the tombstones of the step that ends at until to all shards.
-func (s *intakes) forward(in *intake, until wire.Offset, req brokerapi.CancelInShardRequest) {
+func (s *intakes) forward(in *intake, until wire.Offset, req peer.CancelInShardRequest) {
 	progress, sent := in.cancelling, s.m.shard.Now().Mono
 	in.forwarding, progress.deadline = true, cmp.Or(progress.deadline, sent+maxForwardWait)
 	in.setBlocked(cmp.Or(in.blocked, errForwarding), sent)
 	s.forwards++
-	s.m.c.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
+	s.m.c.CancelKeys(req, func(resp peer.CancelInShardResponse, err error) {
 		s.m.shard.Post(func() {
 			now := s.m.shard.Now().Mono
 			in.forwarding = false
@@ -138,10 +138,10 @@ func (s *intakes) confirmEnd(in *intake, r *wire.FetchResult) bool {
 		return epoch <= in.end.epoch
 	}
 	in.end.inFlight = true
-	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: brokerapi.EndProbe(in.Source, epoch, r.End)}
+	req := &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: wire.EndProbe(in.Source, epoch, r.End)}
 	resp := new(wire.FetchResponse)
 	config.Net.Call(leader, peernet.Service, req, resp, func(err error) {
-		confirmed := err == nil && brokerapi.CheckEndProbe(resp.Partitions) == nil
+		confirmed := err == nil && wire.CheckEndProbe(resp.Partitions) == nil
 		s.m.shard.Post(func() {
 			in.end.inFlight, in.end.failed = false, !confirmed
 			if confirmed {

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A grownTopic is a delay topic whose target has grown, and other shards that never respond.
@@ -25,7 +25,7 @@ func (g *grownTopic) Image() *coord.Image { return g.image }
 func (g *grownTopic) Routes(int32) []Route { return []Route{g.route} }
 
 func (g *grownTopic) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
-	if _, forwarded := req.(*brokerapi.CancelInShardRequest); !forwarded {
+	if _, forwarded := req.(*peer.CancelInShardRequest); !forwarded {
 		g.r.Call(node, ch, req, resp, done)
 	}
 }

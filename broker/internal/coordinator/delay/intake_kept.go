@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxKeptBytes of one delay topic's tombstones make a shard refuse those of the partitions that are ahead of its own.
@@ -18,7 +18,7 @@ const maxKeptBytes = 4 << 20
 type Forwarded struct {
 	Route
 	Via  string
-	Keys []brokerapi.CancelledKey
+	Keys []wire.CancelledKey
 }
 
 // A keptBatch is the tombstones of one request.
@@ -87,12 +87,12 @@ func (k *keptTombstones) replay(offset wire.Offset, r *wire.Reader) {
 	b := &keptBatch{offset: offset}
 	b.Source, b.Target, b.appended, b.partitions, b.Via = readPartition(r), wire.TopicID(r.U64()), r.I64(), r.I32(), r.String()
 	for r.Left() > 0 && r.Err() == nil {
-		k.add(b, brokerapi.CancelledKey{Time: r.I64(), Key: r.Bytes()})
+		k.add(b, wire.CancelledKey{Time: r.I64(), Key: r.Bytes()})
 	}
 }
 
 // add adds a tombstone to b, unless one that is kept implies it.
-func (k *keptTombstones) add(b *keptBatch, key brokerapi.CancelledKey) {
+func (k *keptTombstones) add(b *keptBatch, key wire.CancelledKey) {
 	id := b.keptKey(key.Key)
 	times, added := k.times[id], keptTime{key.Time, b}
 	if i := slices.IndexFunc(times, func(t keptTime) bool { return t.implies(added) }); i >= 0 {
@@ -100,7 +100,7 @@ func (k *keptTombstones) add(b *keptBatch, key brokerapi.CancelledKey) {
 		return
 	}
 	k.times[id] = append(slices.DeleteFunc(times, added.implies), added)
-	b.Keys = append(b.Keys, brokerapi.CancelledKey{Key: slices.Clone(key.Key), Time: key.Time})
+	b.Keys = append(b.Keys, wire.CancelledKey{Key: slices.Clone(key.Key), Time: key.Time})
 	k.batches[b.offset] = b
 	k.bytes[b.Source.Topic] += len(key.Key) + keyOverhead
 }
@@ -122,7 +122,7 @@ func (k *keptTombstones) remove(b *keptBatch) {
 
 // keep logs the tombstones of req, or reports that it must be repeated. It never refuses the partition
 // that is furthest behind, so the waits form no cycle, whatever the clocks show.
-func (k *keptTombstones) keep(req *brokerapi.CancelInShardRequest) (refused bool, _ error) {
+func (k *keptTombstones) keep(req *peer.CancelInShardRequest) (refused bool, _ error) {
 	s, from := &k.m.intakes, Route{wire.PartitionID{Topic: req.Source, Partition: req.Partition}, req.Topic}
 	others := slices.DeleteFunc(s.routesOf(feed{req.Source, req.Topic, req.Partitions}), func(r Route) bool { return r == from })
 	if len(others) == 0 {
@@ -198,7 +198,7 @@ func (k *keptTombstones) list(backlogs []Backlog) (all []Forwarded) {
 		sameFeed := func(l Backlog) bool { return l.Source.Topic == b.Source.Topic && l.Target == b.Target }
 		switch last := len(all) - 1; {
 		case !slices.ContainsFunc(backlogs, sameFeed):
-		case last >= 0 && all[last].Route == b.Route && len(all[last].Keys)+len(b.Keys) <= brokerapi.MaxCancelledKeys:
+		case last >= 0 && all[last].Route == b.Route && len(all[last].Keys)+len(b.Keys) <= wire.MaxCancelledKeys:
 			all[last].Keys = append(all[last].Keys, b.Keys...)
 		default:
 			all = append(all, Forwarded{b.Route, b.Via, slices.Clone(b.Keys)})

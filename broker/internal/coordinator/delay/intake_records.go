@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -39,7 +38,7 @@ type step struct {
 	leadUnknown error
 
 	until          wire.Offset // where the step must end; 0: anywhere
-	keys           []brokerapi.CancelledKey
+	keys           []wire.CancelledKey
 	below          []int64 // for each key, the serial of the next record
 	firstTombstone int64   // its append time
 	lastTombstone  int64   // likewise
@@ -79,7 +78,7 @@ func (s *step) read(r *wire.FetchResult) error {
 func (s *step) count() int64 { return int64(len(s.valid) + len(s.invalid)) }
 
 func (s *step) full() bool {
-	return s.bytes >= maxStepBytes || s.count() >= wire.MaxScheduleRecords-1 || len(s.keys) == brokerapi.MaxCancelledKeys ||
+	return s.bytes >= maxStepBytes || s.count() >= wire.MaxScheduleRecords-1 || len(s.keys) == wire.MaxCancelledKeys ||
 		s.until > 0 && s.next.offset >= s.until
 }
 

@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // surveyInterval limits how often a shard with due records asks the others.
@@ -43,8 +43,8 @@ func (v *survey) expired(now time.Duration) bool { return now > v.nextAt+maxForw
 func (s *intakes) ask(v *survey, f feed, via string) {
 	m, sent := s.m, s.m.c.Now()
 	v.nextAt, v.deadline = sent.Mono+maxIntakeSilence, cmp.Or(v.deadline, sent.Mono+maxForwardWait)
-	req := brokerapi.CancelInShardRequest{Topic: f.target, Via: via, Source: f.source, Partitions: f.partitions}
-	m.c.CancelKeys(req, func(resp brokerapi.CancelInShardResponse, err error) {
+	req := peer.CancelInShardRequest{Topic: f.target, Via: via, Source: f.source, Partitions: f.partitions}
+	m.c.CancelKeys(req, func(resp peer.CancelInShardResponse, err error) {
 		m.shard.Post(func() {
 			if err != nil {
 				v.nextAt = max(sent.Mono+maxRetryPause, m.shard.Now().Mono)
@@ -60,7 +60,7 @@ func (s *intakes) ask(v *survey, f feed, via string) {
 }
 
 // report responds to a survey. It appends nothing.
-func (s *intakes) report(req *brokerapi.CancelInShardRequest) (resp brokerapi.CancelInShardResponse, _ error) {
+func (s *intakes) report(req *peer.CancelInShardRequest) (resp peer.CancelInShardResponse, _ error) {
 	resp.TakenUntil = math.MaxInt64
 	for _, r := range s.routesOf(feed{req.Source, req.Topic, req.Partitions}) {
 		switch in := s.all[r]; {

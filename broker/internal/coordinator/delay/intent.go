@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // An intent has up to releaseBytes. While a shard's intents exceed
@@ -28,7 +29,7 @@ type intent struct {
 	firstDue, lastDue int64
 	sources           []source
 	recalled          bool                  // an export waits for the outcome; not stored
-	acknowledged      *wire.ReleaseResponse // by the target; not stored
+	acknowledged      *peer.ReleaseResponse // by the target; not stored
 
 	// These are nil until a successor has rebuilt them.
 	batch wire.Batch // never changed in place

@@ -12,9 +12,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A grownRig has a delay topic that has grown to two partitions, each with its own leader and shard.
@@ -80,10 +80,10 @@ func (g *grownRig) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Mes
 			resp.(*wire.FetchResponse).Partitions = []wire.FetchResult{r}
 			done(nil)
 		}
-	case *brokerapi.CancelInShardRequest:
+	case *peer.CancelInShardRequest:
 		g.calls = append(g.calls, func() {
-			g.c.CancelInShard(req, func(r brokerapi.CancelInShardResponse, err error) {
-				*resp.(*brokerapi.CancelInShardResponse) = r
+			g.c.CancelInShard(req, func(r peer.CancelInShardResponse, err error) {
+				*resp.(*peer.CancelInShardResponse) = r
 				done(err)
 			})
 		})

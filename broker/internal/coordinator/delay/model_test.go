@@ -13,9 +13,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var modelSeeds = flag.Uint64("model-seeds", 12, "seeds of TestStoreAgreesWithAModel")
@@ -198,11 +198,11 @@ func (m *model) promote() {
 	}
 	for _, records := range untaken.Records {
 		to.expect(wire.CodeOK, func(done func(error)) {
-			to.c.Import(&wire.ImportDelaysRequest{Target: b.TargetPartition(), Records: records}, unfenced, done)
+			to.c.Import(&peer.ImportDelaysRequest{Target: b.TargetPartition(), Records: records}, unfenced, done)
 		})
 	}
 	for _, keys := range untaken.Cancelled {
-		req := brokerapi.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Below: b.FirstSerial}
+		req := peer.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Below: b.FirstSerial}
 		repeat(func(done func(bool, error)) { to.c.CancelCopied(b.TargetPartition(), req, unfenced, done) })
 	}
 	m.rig, to.mirroring.Role, to.answersCatchUps = to, coord.MirrorNone, true

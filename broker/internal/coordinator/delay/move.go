@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // MoveShift is subtracted from a record's serial when it moves to another cluster.
@@ -185,7 +186,7 @@ func (m *machine) first(t *target) (records []wire.MovedDelay, err error) {
 
 // Import stores the records of an export that the target lacks. That is exact only
 // while the target is frozen, so fence must fail from before it thaws.
-func (c *Coordinator) Import(req *wire.ImportDelaysRequest, fence func() error, done func(error)) {
+func (c *Coordinator) Import(req *peer.ImportDelaysRequest, fence func() error, done func(error)) {
 	c.shards.DoAt(c.Shard(req.Target), func(m *machine) {
 		es, err := movedEntries(req.Records)
 		if c.config.Mirroring(req.Target).Void != VoidNone {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func (r *rig) export(want wire.Code, remove []wire.MovedDelay) (records []wire.MovedDelay) {
@@ -23,7 +24,7 @@ func (r *rig) export(want wire.Code, remove []wire.MovedDelay) (records []wire.M
 func (r *rig) receive(want wire.Code, records []wire.MovedDelay, fence error) {
 	r.t.Helper()
 	r.expect(want, func(done func(error)) {
-		r.c.Import(&wire.ImportDelaysRequest{Target: wire.PartitionID{Topic: 2000}, Records: records}, func() error { return fence }, done)
+		r.c.Import(&peer.ImportDelaysRequest{Target: wire.PartitionID{Topic: 2000}, Records: records}, func() error { return fence }, done)
 	})
 }
 

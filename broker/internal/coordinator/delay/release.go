@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -28,7 +29,7 @@ var (
 
 // CheckRelease returns why the leader of a target, in the given epoch and at the
 // given time, must not append a release yet.
-func CheckRelease(req *wire.ReleaseRequest, epoch wire.Epoch, now mem.Now) error {
+func CheckRelease(req *peer.ReleaseRequest, epoch wire.Epoch, now mem.Now) error {
 	switch early := req.Due - now.Wall; {
 	case epoch < req.MinEpoch:
 		return wire.Errorf(wire.CodeNotLeader, "leader epoch %d was followed by %d", epoch, req.MinEpoch)
@@ -140,8 +141,8 @@ func (m *machine) send(t *target) {
 	t.timer.Reset(releaseTimeout)
 	attempt, i := t.attempt, t.intent
 	recalled, minEpoch := i.recalled, max(t.leaderEpoch, m.c.config.Mirroring(t.id).Failback)
-	var resp wire.ReleaseResponse
-	m.c.config.Net.Call(node, peernet.Service, &wire.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
+	var resp peer.ReleaseResponse
+	m.c.config.Net.Call(node, peernet.Service, &peer.ReleaseRequest{MinEpoch: minEpoch, Due: i.lastDue, Batch: i.batch}, &resp, func(err error) {
 		m.shard.Post(func() {
 			switch {
 			case t.intent != i || i.acknowledged != nil:

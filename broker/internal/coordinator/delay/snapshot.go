@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -155,8 +154,8 @@ var ErrBacklog = wire.Errorf(wire.CodeBusy, "too many of its records have not be
 
 // Untaken is what the committed records of a Backlog do.
 type Untaken struct {
-	Records   [][]wire.MovedDelay        // in pieces that Import accepts
-	Cancelled [][]brokerapi.CancelledKey // in pieces for CancelCopied; these concern the serials below FirstSerial
+	Records   [][]wire.MovedDelay   // in pieces that Import accepts
+	Cancelled [][]wire.CancelledKey // in pieces for CancelCopied; these concern the serials below FirstSerial
 }
 
 // Untaken leaves out the records that are undeliverable, or cancelled within the backlog.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,8 +19,8 @@ var ErrTombstones = fmt.Errorf("over %d MiB of tombstones wait in one partition;
 // A TombstoneScan finds the committed tombstones of a Backlog whose records stay out of the cuts. Such a backlog
 // can have any size, so one scan serves successive cuts. The zero value is at the beginning.
 type TombstoneScan struct {
-	committed []brokerapi.CancelledKey
-	open      map[wire.ProducerID][]brokerapi.CancelledKey
+	committed []wire.CancelledKey
+	open      map[wire.ProducerID][]wire.CancelledKey
 	bytes     int
 }
 
@@ -31,7 +30,7 @@ func (s *TombstoneScan) Read(b Backlog, read func() ([]byte, error)) (Untaken, e
 	for size := 0; size < maxScanBytes && s.bytes <= maxBacklogBytes; {
 		data, err := read()
 		if err != nil || len(data) == 0 {
-			return Untaken{Cancelled: slices.Collect(slices.Chunk(s.committed, brokerapi.MaxCancelledKeys))}, err
+			return Untaken{Cancelled: slices.Collect(slices.Chunk(s.committed, wire.MaxCancelledKeys))}, err
 		}
 		size += len(data)
 		for batch, err := range wire.Batches(data) {
@@ -51,7 +50,7 @@ func (s *TombstoneScan) Read(b Backlog, read func() ([]byte, error)) (Untaken, e
 
 func (s *TombstoneScan) add(b Backlog, batch wire.Batch) error {
 	if s.open == nil {
-		s.open = map[wire.ProducerID][]brokerapi.CancelledKey{}
+		s.open = map[wire.ProducerID][]wire.CancelledKey{}
 	}
 	producer, _, _ := batch.Producer()
 	if marker, ends := batch.Marker(); ends {

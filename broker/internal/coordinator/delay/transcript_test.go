@@ -10,9 +10,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/script"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // TestTranscripts plays the files in testdata against one shard with one target. The commands are:
@@ -45,7 +45,7 @@ func TestTranscripts(t *testing.T) {
 type transcript struct {
 	*rig
 	losing     string
-	lastCancel *brokerapi.CancelInShardRequest
+	lastCancel *peer.CancelInShardRequest
 	lines      []string // since the last command
 }
 
@@ -60,7 +60,7 @@ func (tr *transcript) exec(c *script.Command) string {
 		tr.lastCancel = tr.keysRequest(c.Args[0])
 		fallthrough
 	case "repeat":
-		tr.c.CancelInShard(tr.lastCancel, func(resp brokerapi.CancelInShardResponse, err error) {
+		tr.c.CancelInShard(tr.lastCancel, func(resp peer.CancelInShardResponse, err error) {
 			tr.respond(c, fmt.Sprint("found ", resp.Cancelled), err)
 		})
 	case "begin":
@@ -136,7 +136,7 @@ func (tr *transcript) parse(args []string) (records []wire.Record, delays []int6
 
 // Call prints each release, and what the rig's target does with it.
 func (tr *transcript) Call(node wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
-	release, ok := req.(*wire.ReleaseRequest)
+	release, ok := req.(*peer.ReleaseRequest)
 	if !ok {
 		tr.rig.Call(node, ch, req, resp, done)
 		return

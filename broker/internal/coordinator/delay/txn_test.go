@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // firstAttempt is keysRequest from a broker that knows the shard's epoch.
-func (r *rig) firstAttempt(keys ...string) *brokerapi.CancelInShardRequest {
+func (r *rig) firstAttempt(keys ...string) *peer.CancelInShardRequest {
 	req := r.keysRequest(keys...)
 	req.FirstAttempt, req.Epoch = true, r.State(0).Epoch
 	return req
@@ -63,7 +63,7 @@ func TestShardJoinsATransactionOnce(t *testing.T) {
 func TestShardWithoutTheKeyWritesNothing(t *testing.T) {
 	r := newRig(t)
 	r.schedule(wire.CodeOK, 0, wire.Record{Key: []byte("known")}, halfAnHour)
-	f := func(req *brokerapi.CancelInShardRequest, wantCancelled int64, wantAppend bool) {
+	f := func(req *peer.CancelInShardRequest, wantCancelled int64, wantAppend bool) {
 		t.Helper()
 		r.AppendedBytes = 0
 		if got := r.cancelKeys(wire.CodeOK, req).Cancelled; got != wantCancelled || (r.AppendedBytes > 0) != wantAppend {

@@ -6,6 +6,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -32,13 +33,13 @@ type Backlogs struct {
 
 // Serve handles a coordinator's PartitionLag request.
 func (b *Backlogs) Serve(c *rpc.Call) {
-	var req wire.PartitionLagRequest
+	var req peer.PartitionLagRequest
 	if err := c.Decode(&req); err != nil {
 		c.ReplyError(err)
 		return
 	}
 	measure := func() {
-		resp := wire.PartitionLagResponse{Partitions: make([]wire.PartitionLag, len(req.Offsets))}
+		resp := peer.PartitionLagResponse{Partitions: make([]wire.PartitionLag, len(req.Offsets))}
 		for i, o := range req.Offsets {
 			resp.Partitions[i] = b.measure(o.ID, o.Offset)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -94,7 +95,7 @@ func shareLag(first, beyond wire.PartitionLag, unfinished int64) wire.PartitionL
 }
 
 func (s *machine) askLeader(q *lagQuery, leader wire.NodeID, partitions []*wire.GroupPartition) {
-	req, resp := new(wire.PartitionLagRequest), new(wire.PartitionLagResponse)
+	req, resp := new(peer.PartitionLagRequest), new(peer.PartitionLagResponse)
 	for _, p := range partitions {
 		req.Offsets = append(req.Offsets, wire.GroupOffset{ID: p.ID, Offset: p.Offset})
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A group that a topic names in backlog.groups or backlog.queues has its coordinator as the place where the
@@ -40,7 +40,7 @@ func holdsBacklog(image *coord.Image, name string, offsets map[wire.PartitionID]
 
 // ExchangeBacklog takes a broker's report, and returns the group's state in the whole topic.
 // The group need not exist.
-func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*brokerapi.BacklogResponse, error)) {
+func (c *Coordinator) ExchangeBacklog(req *peer.BacklogRequest, done func(*peer.BacklogResponse, error)) {
 	image := c.config.Image() // no newer than the one whose rewinds inShard follows
 	c.inShard(req.Group, failure(done), func(s *machine) error {
 		if !(backlogKey{req.Group, req.Topic}).namedIn(image) {
@@ -64,7 +64,7 @@ func (c *Coordinator) ExchangeBacklog(req *brokerapi.BacklogRequest, done func(*
 }
 
 // noteBacklog stores the sizes in req, and returns those of all partitions.
-func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi.BacklogRequest) []brokerapi.BacklogSize {
+func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *peer.BacklogRequest) []peer.BacklogSize {
 	old := s.backlogs[req.Group][t.ID]
 	if old == nil {
 		s.forgetUnnamed(image)
@@ -72,7 +72,7 @@ func (s *machine) noteBacklog(image *coord.Image, t *coord.Topic, req *brokerapi
 	if s.backlogs[req.Group] == nil {
 		s.backlogs[req.Group] = topicBacklogs{}
 	}
-	sizes := make([]brokerapi.BacklogSize, len(t.States)) // a response may still use the old ones
+	sizes := make([]peer.BacklogSize, len(t.States)) // a response may still use the old ones
 	copy(sizes, old)
 	for n, p := range t.States {
 		if size, ok := req.Sizes[int32(n)]; ok && p.Leader == req.Node {
@@ -96,7 +96,7 @@ type lowSpace struct {
 }
 
 // note takes a report, and returns the brokers with low space for its topic.
-func (l *lowSpace) note(req *brokerapi.BacklogRequest, now time.Duration) []wire.NodeID {
+func (l *lowSpace) note(req *peer.BacklogRequest, now time.Duration) []wire.NodeID {
 	if now >= l.expireAt {
 		l.expireAt = now + time.Second
 		maps.DeleteFunc(l.reports, func(_ wire.TopicID, nodes map[wire.NodeID]time.Duration) bool {
@@ -118,11 +118,11 @@ func (l *lowSpace) note(req *brokerapi.BacklogRequest, now time.Duration) []wire
 }
 
 // topicBacklogs holds a group's sizes by topic and partition.
-type topicBacklogs map[wire.TopicID][]brokerapi.BacklogSize
+type topicBacklogs map[wire.TopicID][]peer.BacklogSize
 
 func (s *machine) forgetUnnamed(image *coord.Image) {
 	maps.DeleteFunc(s.backlogs, func(name string, topics topicBacklogs) bool {
-		maps.DeleteFunc(topics, func(id wire.TopicID, _ []brokerapi.BacklogSize) bool { return !backlogKey{name, id}.namedIn(image) })
+		maps.DeleteFunc(topics, func(id wire.TopicID, _ []peer.BacklogSize) bool { return !backlogKey{name, id}.namedIn(image) })
 		return len(topics) == 0
 	})
 }
@@ -150,9 +150,9 @@ func (s *machine) noteMembership(name string) {
 }
 
 // neededOffsets returns a response without sizes.
-func (s *machine) neededOffsets(name string, t *coord.Topic) *brokerapi.BacklogResponse {
+func (s *machine) neededOffsets(name string, t *coord.Topic) *peer.BacklogResponse {
 	g := s.groups[name]
-	resp := &brokerapi.BacklogResponse{Offsets: make([]wire.Offset, len(t.States)), Exists: g != nil}
+	resp := &peer.BacklogResponse{Offsets: make([]wire.Offset, len(t.States)), Exists: g != nil}
 	if g == nil {
 		return resp
 	}
@@ -181,13 +181,13 @@ func (g *group) neededOffset(id wire.PartitionID) wire.Offset {
 }
 
 // windows decodes only the states of partitions that a broker may come to lead.
-func (g *shareGroup) windows(t *coord.Topic, node wire.NodeID) []brokerapi.BacklogWindow {
-	windows := make([]brokerapi.BacklogWindow, len(t.States))
+func (g *shareGroup) windows(t *coord.Topic, node wire.NodeID) []peer.BacklogWindow {
+	windows := make([]peer.BacklogWindow, len(t.States))
 	for n, p := range t.States {
 		id := wire.PartitionID{Topic: t.ID, Partition: int32(n)}
 		if slices.Contains(p.Replicas, node) && !g.suspect(id) {
 			st := g.offsets[id].shareState()
-			windows[n] = brokerapi.BacklogWindow{Next: st.Next, Unfinished: st.Undelivered() + st.Count(state.Kind.Dead)}
+			windows[n] = peer.BacklogWindow{Next: st.Next, Unfinished: st.Undelivered() + st.Count(state.Kind.Dead)}
 		}
 	}
 	return windows

@@ -3,8 +3,8 @@ package group
 import (
 	"math"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The built-in periods of retention wait for every group that has an offset in a topic. When records are
@@ -32,7 +32,7 @@ func (x readerIndex) remove(g *group, topic wire.TopicID) {
 
 // SlowestReaders responds with offsets on which a deletion may rest. If a group holds records
 // back, Config.OnBacklog reports the next change of an offset in their topic.
-func (c *Coordinator) SlowestReaders(req *brokerapi.SlowestReadersRequest, done func(*brokerapi.SlowestReadersResponse, error)) {
+func (c *Coordinator) SlowestReaders(req *peer.SlowestReadersRequest, done func(*peer.SlowestReadersResponse, error)) {
 	current := c.config.Image().Version() >= req.Version // before followRewinds takes its image
 	c.runtime.DoAt(req.Shard, func(s *machine) {
 		if !current {
@@ -41,7 +41,7 @@ func (c *Coordinator) SlowestReaders(req *brokerapi.SlowestReadersRequest, done 
 		}
 		s.followRewinds()
 		s.followGrowths()
-		resp := new(brokerapi.SlowestReadersResponse)
+		resp := new(peer.SlowestReadersResponse)
 		for _, p := range req.Partitions {
 			slowest := s.slowestReader(p.ID)
 			if slowest.Offset < p.Below {
@@ -53,11 +53,11 @@ func (c *Coordinator) SlowestReaders(req *brokerapi.SlowestReadersRequest, done 
 	}, failure(done))
 }
 
-func (s *machine) slowestReader(id wire.PartitionID) brokerapi.SlowestReader {
-	slowest := brokerapi.SlowestReader{Offset: math.MaxInt64}
+func (s *machine) slowestReader(id wire.PartitionID) peer.SlowestReader {
+	slowest := peer.SlowestReader{Offset: math.MaxInt64}
 	for g := range s.readers[id.Topic] {
 		if first := g.firstUnread(id); first < slowest.Offset || first == slowest.Offset && g.name < slowest.Group {
-			slowest = brokerapi.SlowestReader{Group: g.name, Offset: first}
+			slowest = peer.SlowestReader{Group: g.name, Offset: first}
 		}
 	}
 	return slowest

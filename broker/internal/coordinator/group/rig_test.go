@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -76,8 +77,8 @@ func (r *rig) Leader(wire.PartitionID) wire.NodeID { return 0 }
 
 func (r *rig) Call(_ wire.NodeID, req, resp wire.Message, done func(error)) {
 	r.lagQueries++
-	lags := &resp.(*wire.PartitionLagResponse).Partitions
-	for _, o := range req.(*wire.PartitionLagRequest).Offsets {
+	lags := &resp.(*peer.PartitionLagResponse).Partitions
+	for _, o := range req.(*peer.PartitionLagRequest).Offsets {
 		*lags = append(*lags, wire.PartitionLag{End: 100, Lag: wire.Lag{Records: int64(100 - max(o.Offset, 0))}})
 	}
 	done(nil)

@@ -6,8 +6,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A leavingRig plays the leader of partition 0, and has three settled members.
@@ -40,10 +40,10 @@ func (r *leavingRig) save(wantLeaving string, members ...int) {
 		index[holder.Member] = m
 	}
 	r.sequence++
-	saved := brokerapi.ShareState{ID: at(0, 0)[0].ID, Token: 7, Sequence: r.sequence}
+	saved := peer.ShareState{ID: at(0, 0)[0].ID, Token: 7, Sequence: r.sequence}
 	saved.Offset, saved.Metadata = st.Encode()
-	req := &brokerapi.SaveSharesRequest{Group: "g", States: []brokerapi.ShareState{saved}}
-	result := call(r.rig, func(done func(*brokerapi.SaveSharesResponse, error)) { r.c.SaveShares(req, done) }).ok().Results[0]
+	req := &peer.SaveSharesRequest{Group: "g", States: []peer.ShareState{saved}}
+	result := call(r.rig, func(done func(*peer.SaveSharesResponse, error)) { r.c.SaveShares(req, done) }).ok().Results[0]
 	equal(r.t, "the result", result.Code, wire.CodeOK)
 	var leaving []int
 	for _, member := range result.Leaving {

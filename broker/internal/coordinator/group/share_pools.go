@@ -8,8 +8,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -140,7 +140,7 @@ func (g *shareGroup) fixStarts(p *pool) {
 		return
 	}
 	for _, l := range p.loads {
-		req := &brokerapi.ResumeSharesRequest{Group: g.name}
+		req := &peer.ResumeSharesRequest{Group: g.name}
 		for _, t := range g.partitionsAt(p, []wire.NodeID{l.leader}, nil) {
 			for _, n := range t.Partitions {
 				id := wire.PartitionID{Topic: t.ID, Partition: n}
@@ -150,7 +150,7 @@ func (g *shareGroup) fixStarts(p *pool) {
 			}
 		}
 		if len(req.Partitions) > 0 && l.leader != wire.NoNode {
-			g.shard.config.Cluster.Call(l.leader, req, new(brokerapi.ResumeSharesResponse), func(error) {}) // or else the first fetch does it
+			g.shard.config.Cluster.Call(l.leader, req, new(peer.ResumeSharesResponse), func(error) {}) // or else the first fetch does it
 		}
 	}
 }

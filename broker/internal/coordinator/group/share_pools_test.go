@@ -8,8 +8,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A poolRig has three partitions on three leaders, and members that send a heartbeat every second.
@@ -44,11 +44,11 @@ func (r *poolRig) ChangedTopics(_, _ *coord.Image) (names []string) {
 
 func (r *poolRig) Call(_ wire.NodeID, req, resp wire.Message, done func(error)) {
 	switch req := req.(type) {
-	case *brokerapi.ResumeSharesRequest:
+	case *peer.ResumeSharesRequest:
 		r.resumed += len(req.Partitions)
-	case *wire.PartitionLagRequest:
+	case *peer.PartitionLagRequest:
 		r.lagQueries++
-		lags := &resp.(*wire.PartitionLagResponse).Partitions
+		lags := &resp.(*peer.PartitionLagResponse).Partitions
 		for _, o := range req.Offsets {
 			n := r.backlogs[o.ID.Partition]
 			*lags = append(*lags, wire.PartitionLag{End: wire.Offset(n), Lag: wire.Lag{Records: n}})
@@ -86,8 +86,8 @@ func (r *poolRig) after(seconds int, want string, leaders int32) {
 		all = append(all, r.has[s])
 	}
 	equal(r.t, "the assignment", fmt.Sprint(all), "["+want+"]")
-	saved := call(r.rig, func(done func(*brokerapi.SaveSharesResponse, error)) {
-		r.c.SaveShares(&brokerapi.SaveSharesRequest{Group: "g"}, done)
+	saved := call(r.rig, func(done func(*peer.SaveSharesResponse, error)) {
+		r.c.SaveShares(&peer.SaveSharesRequest{Group: "g"}, done)
 	})
 	equal(r.t, "the most leaders", saved.ok().Leaders, leaders)
 }

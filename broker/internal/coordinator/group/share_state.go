@@ -8,10 +8,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The partitions' leaders hand out a share group's records; see package share. The coordinator
@@ -96,16 +96,16 @@ func (g *group) maxMetadata(metadata string) int {
 }
 
 // LoadShares returns the states of partitions, and fences whoever loaded them before.
-func (c *Coordinator) LoadShares(req *brokerapi.LoadSharesRequest, done func(*brokerapi.LoadSharesResponse, error)) {
+func (c *Coordinator) LoadShares(req *peer.LoadSharesRequest, done func(*peer.LoadSharesResponse, error)) {
 	c.inGroup(req.Group, failure(done), func(g *group) error {
 		share, ok := g.kind.(*shareGroup)
 		if !ok {
 			return g.errNotShare()
 		}
-		resp := &brokerapi.LoadSharesResponse{Leaders: share.leaders()}
+		resp := &peer.LoadSharesResponse{Leaders: share.leaders()}
 		size := 0
 		for _, p := range req.Partitions {
-			r := brokerapi.ShareResult{Code: wire.CodeBusy}
+			r := peer.ShareResult{Code: wire.CodeBusy}
 			if size < maxLoadBytes {
 				r = share.load(p, req.Token)
 			}
@@ -116,24 +116,24 @@ func (c *Coordinator) LoadShares(req *brokerapi.LoadSharesRequest, done func(*br
 	})
 }
 
-func (g *shareGroup) load(p brokerapi.ShareOfLeader, token uint64) brokerapi.ShareResult {
+func (g *shareGroup) load(p peer.ShareOfLeader, token uint64) peer.ShareResult {
 	switch current := g.shard.partitionState(p.ID); {
 	case current == nil || current.LeaderEpoch != p.Epoch: // one of the two may not know of a loss
-		return brokerapi.ShareResult{Code: wire.CodeUnknownEpoch}
+		return peer.ShareResult{Code: wire.CodeUnknownEpoch}
 	case len(g.pending[p.ID]) > 0:
-		return brokerapi.ShareResult{Code: wire.CodeUnstableOffset, Pending: g.pending[p.ID][0].producer}
+		return peer.ShareResult{Code: wire.CodeUnstableOffset, Pending: g.pending[p.ID][0].producer}
 	case g.suspect(p.ID):
-		return brokerapi.ShareResult{Code: wire.CodeCoordinatorLoading}
+		return peer.ShareResult{Code: wire.CodeCoordinatorLoading}
 	}
 	if _, known := g.offsets[p.ID]; !known {
 		if err := g.addPartitions(p.ID.Topic); err != nil {
-			return brokerapi.ShareResult{Code: wire.CodeOf(err)}
+			return peer.ShareResult{Code: wire.CodeOf(err)}
 		}
 	}
 	o := g.offsets[p.ID]
 	o.order = wire.CommitOrder{Sender: token}
 	g.shard.Append(g.store(p.ID, o)...)
-	return brokerapi.ShareResult{Offset: o.next, Metadata: o.wholeMetadata()}
+	return peer.ShareResult{Offset: o.next, Metadata: o.wholeMetadata()}
 }
 
 // Once a group has an offset in a topic it has one in each partition, if only -1 for the reset rule.
@@ -216,9 +216,9 @@ func (g *group) becomeShare() error {
 }
 
 // SaveShares stores states, and responds once they are replicated.
-func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*brokerapi.SaveSharesResponse, error)) {
+func (c *Coordinator) SaveShares(req *peer.SaveSharesRequest, done func(*peer.SaveSharesResponse, error)) {
 	c.inShard(req.Group, failure(done), func(s *machine) error {
-		g, resp := s.shareGroup(req.Group), &brokerapi.SaveSharesResponse{}
+		g, resp := s.shareGroup(req.Group), &peer.SaveSharesResponse{}
 		if g != nil {
 			resp.Leaders, resp.Backlog = g.leaders(), g.backlog
 		}
@@ -228,7 +228,7 @@ func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*br
 				superseded := g.dropPending(st.ID, 0, g.pendingBefore(st.ID, shareOrder(st)))
 				s.appendAll(append(g.commit(st.ID, g.newOffset(st)), superseded...))
 			}
-			r := brokerapi.ShareResult{Code: wire.CodeOf(err)}
+			r := peer.ShareResult{Code: wire.CodeOf(err)}
 			if err == nil {
 				r.Leaving = g.noteState(st.ID)
 			}
@@ -243,13 +243,13 @@ func (c *Coordinator) SaveShares(req *brokerapi.SaveSharesRequest, done func(*br
 	})
 }
 
-func shareOrder(st brokerapi.ShareState) wire.CommitOrder {
+func shareOrder(st peer.ShareState) wire.CommitOrder {
 	return wire.CommitOrder{Sender: st.Token, Sequence: st.Sequence}
 }
 
 // checkWriter fences the writer of a state. It ignores the shard's memory limit, since the
 // acknowledgements that shrink a state need writes too. g may be nil.
-func (g *shareGroup) checkWriter(st brokerapi.ShareState) error {
+func (g *shareGroup) checkWriter(st peer.ShareState) error {
 	switch {
 	case g == nil || st.Token == 0 || g.offsets[st.ID].order.Sender != st.Token:
 		return errFencedShare
@@ -318,8 +318,8 @@ func (g *shareGroup) remindLeaders(ids []wire.PartitionID) bool {
 	}
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
 		if leader != wire.NoNode {
-			req := &brokerapi.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]}
-			config.Cluster.Call(leader, req, new(brokerapi.ResumeSharesResponse), func(error) {}) // the next round repeats it
+			req := &peer.ResumeSharesRequest{Group: g.name, Partitions: byLeader[leader]}
+			config.Cluster.Call(leader, req, new(peer.ResumeSharesResponse), func(error) {}) // the next round repeats it
 		}
 	}
 	return len(byLeader) > 0

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // BenchmarkSaveShares is all that a queue's coordinator does for a round of one leader: it decodes the
@@ -13,12 +13,12 @@ import (
 func BenchmarkSaveShares(b *testing.B) {
 	const partitions = 32
 	r := newRig(b, partitions)
-	req := brokerapi.SaveSharesRequest{Group: "g"}
+	req := peer.SaveSharesRequest{Group: "g"}
 	for n := range int32(partitions) {
 		offsets := at(n, 0)
 		r.seekShares(offsets).ok()
 		r.do(func(done func(error)) { r.c.CommitInOrder(nobody, offsets, wire.CommitOrder{Sender: 7}, done) }).ok()
-		req.States = append(req.States, brokerapi.ShareState{ID: offsets[0].ID, Token: 7})
+		req.States = append(req.States, peer.ShareState{ID: offsets[0].ID, Token: 7})
 	}
 	var request, response []byte
 	for b.Loop() {
@@ -30,11 +30,11 @@ func BenchmarkSaveShares(b *testing.B) {
 			st.Sequence, st.Offset, st.Metadata = st.Sequence+1, offset, metadata
 		}
 		request = req.AppendTo(request[:0], 0)
-		var decoded brokerapi.SaveSharesRequest
+		var decoded peer.SaveSharesRequest
 		if err := wire.DecodeBody(new(wire.Reader), &decoded, 0, request); err != nil {
 			b.Fatal(err)
 		}
-		resp := call(r, func(done func(*brokerapi.SaveSharesResponse, error)) { r.c.SaveShares(&decoded, done) }).ok()
+		resp := call(r, func(done func(*peer.SaveSharesResponse, error)) { r.c.SaveShares(&decoded, done) }).ok()
 		equal(b, "the result", resp.Results[0].Code, wire.CodeOK)
 		response = resp.AppendTo(response[:0], 0)
 	}

@@ -3,8 +3,8 @@ package group
 import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The table of a share state is large and rarely changes; see state.Split. A leader leaves it out of a
@@ -31,14 +31,14 @@ func (g *group) tableRecords(id wire.PartitionID, table string) []shard.Record {
 }
 
 // lacksTable reports whether a new state has left out a table that is not the stored one.
-func (g *shareGroup) lacksTable(st brokerapi.ShareState) bool {
+func (g *shareGroup) lacksTable(st peer.ShareState) bool {
 	wanted, old := state.TableOf(st.Metadata), g.offsets[st.ID]
 	head, _ := state.Split(old.metadata)
 	return wanted != "" && wanted != state.TableOf(head) && old.order.Before(shareOrder(st))
 }
 
 // newOffset returns the stored form of a state that has passed checkWriter.
-func (g *shareGroup) newOffset(st brokerapi.ShareState) offset {
+func (g *shareGroup) newOffset(st peer.ShareState) offset {
 	o := g.shard.newOffset(wire.GroupOffset{ID: st.ID, Offset: st.Offset, Epoch: wire.NoEpoch, Metadata: st.Metadata}, shareOrder(st))
 	if state.TableOf(st.Metadata) != "" {
 		old := g.offsets[st.ID]

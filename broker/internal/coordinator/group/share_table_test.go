@@ -5,8 +5,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestTableIsStoredOnceAndLeavesWithItsOffset(t *testing.T) {
@@ -21,9 +21,9 @@ func TestTableIsStoredOnceAndLeavesWithItsOffset(t *testing.T) {
 	}
 	save := func(next wire.Offset, metadata string, want wire.Code) {
 		t.Helper()
-		st := brokerapi.ShareState{ID: id, Token: 7, Sequence: uint64(next), Offset: next, Metadata: metadata}
-		req := &brokerapi.SaveSharesRequest{Group: "g", States: []brokerapi.ShareState{st}}
-		resp := call(r, func(done func(*brokerapi.SaveSharesResponse, error)) { r.c.SaveShares(req, done) }).ok()
+		st := peer.ShareState{ID: id, Token: 7, Sequence: uint64(next), Offset: next, Metadata: metadata}
+		req := &peer.SaveSharesRequest{Group: "g", States: []peer.ShareState{st}}
+		resp := call(r, func(done func(*peer.SaveSharesResponse, error)) { r.c.SaveShares(req, done) }).ok()
 		equal(t, "the result", resp.Results[0].Code, want)
 	}
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxVerifying bounds one producer's commits that await verification.
@@ -17,7 +17,7 @@ type TxnCommit struct {
 	wire.GroupMember
 	Offsets  []wire.GroupOffset
 	Order    wire.CommitOrder
-	Shares   []brokerapi.ShareState // in place of Offsets, from the leader of a share group's partitions
+	Shares   []peer.ShareState // in place of Offsets, from the leader of a share group's partitions
 	Producer wire.ProducerID
 	// Verify makes sure that the transaction includes this partition of the group
 	// topic, and reports the transaction's number, on any goroutine.

@@ -7,7 +7,6 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -100,7 +99,7 @@ func (dp *dispatcher) lingerOf(req *Request) time.Duration {
 	for _, acks := range req.Acks {
 		ranges += len(acks.Acks)
 	}
-	if ranges >= brokerapi.MaxQueueRecords { // the member has more to send
+	if ranges >= wire.MaxQueueRecords { // the member has more to send
 		return 0
 	}
 	return min(maxLinger, dp.rules.Lock/lingersPerLock)

@@ -9,10 +9,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -62,7 +62,7 @@ type move struct {
 	target   letterLog
 	base     wire.Offset // in the target, of the first part that has not been staged
 	batch    wire.Batch
-	states   []brokerapi.ShareState // parallel to parts, once the records have left their queues
+	states   []peer.ShareState // parallel to parts, once the records have left their queues
 }
 
 type movePart struct {
@@ -281,8 +281,8 @@ func (mo *mover) stageStates(mv *move, done func(error)) {
 		done(nil)
 		return
 	}
-	req := brokerapi.SaveSharesRequest{Group: mo.group, Producer: mo.producer, States: mv.states}
-	mo.calls.toCoordinator(wire.GroupCoordinator, mo.group, &req, new(brokerapi.SaveSharesResponse), done)
+	req := peer.SaveSharesRequest{Group: mo.group, Producer: mo.producer, States: mv.states}
+	mo.calls.toCoordinator(wire.GroupCoordinator, mo.group, &req, new(peer.SaveSharesResponse), done)
 }
 
 // hold makes the keys of p's letters wait, or wait on. They were written from an offset on.

@@ -13,8 +13,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -33,7 +33,7 @@ type readRig struct {
 func newReadRig(t *testing.T, partitions int32, records int) *readRig {
 	r := &readRig{Host: nodetest.New(t), read: map[wire.PartitionID]int{}}
 	r.s = New(Config{Node: r.Node, Data: r.NewPlane(admission.Config{}), Work: r.Work, NewID: r.NewID})
-	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save, wire.APIFetch: r.fetch})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{peer.APILoadShares: r.load, peer.APISaveShares: r.save, wire.APIFetch: r.fetch})
 	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
 	r.Must(r.Submit(coord.CreateTopic{Name: "t", Partitions: partitions}))
 	r.s.Data.Responses.TryTake(r.s.Data.Responses.Max()/2 + 1) // too little is left for readAhead
@@ -46,15 +46,15 @@ func newReadRig(t *testing.T, partitions int32, records int) *readRig {
 }
 
 func (r *readRig) load(c *rpc.Call) {
-	var req brokerapi.LoadSharesRequest
+	var req peer.LoadSharesRequest
 	r.Must(c.Decode(&req))
-	c.Reply(&brokerapi.LoadSharesResponse{Results: make([]brokerapi.ShareResult, len(req.Partitions))})
+	c.Reply(&peer.LoadSharesResponse{Results: make([]peer.ShareResult, len(req.Partitions))})
 }
 
 func (r *readRig) save(c *rpc.Call) {
-	var req brokerapi.SaveSharesRequest
+	var req peer.SaveSharesRequest
 	r.Must(c.Decode(&req))
-	c.Reply(&brokerapi.SaveSharesResponse{Results: make([]brokerapi.ShareResult, len(req.States))})
+	c.Reply(&peer.SaveSharesResponse{Results: make([]peer.ShareResult, len(req.States))})
 }
 
 // fetch returns one batch at a time.
@@ -159,7 +159,7 @@ func TestReadAheadEvictsNoBatchThatExceedsTheCache(t *testing.T) {
 func TestSlowMemberGetsEachPartitionInTurn(t *testing.T) {
 	r := &readRig{Host: nodetest.New(t), read: map[wire.PartitionID]int{}}
 	r.s = New(Config{Node: r.Node, Data: r.NewPlane(admission.Config{}), Work: r.Work, NewID: r.NewID})
-	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save, wire.APIFetch: r.fetch})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{peer.APILoadShares: r.load, peer.APISaveShares: r.save, wire.APIFetch: r.fetch})
 	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
 	for i, size := range []int{1, 2 * maxReadAhead} {
 		p := r.Create(fmt.Sprint("t", i))

@@ -14,9 +14,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Limits of one broker, inclusive.
@@ -140,7 +140,7 @@ func (s *Service) Disconnect(group string, session state.Holder) {
 }
 
 // Resume loads partitions for the sake of their dead letters.
-func (s *Service) Resume(req brokerapi.ResumeSharesRequest) {
+func (s *Service) Resume(req peer.ResumeSharesRequest) {
 	s.in(req.Group, true, func(m *machine) {
 		for _, id := range req.Partitions {
 			m.partitions.use(id)

@@ -14,11 +14,11 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -29,7 +29,7 @@ type rig struct {
 	s *Service
 	p *repl.Partition
 
-	stored     brokerapi.ShareState
+	stored     peer.ShareState
 	stalled    bool     // the coordinator responds only at resume
 	held       []func() // its responses
 	failing    bool
@@ -46,7 +46,7 @@ func newRigAt(t *testing.T, level coord.Level, settings ...string) *rig {
 	r := &rig{Host: nodetest.NewAtLevel(t, level), t: t, epochs: map[string]int32{}}
 	data := r.NewPlane(admission.Config{})
 	r.s = New(Config{Node: r.Node, Data: data, Work: r.Work, NewID: r.NewID})
-	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{brokerapi.APILoadShares: r.coordinate, brokerapi.APISaveShares: r.coordinate, wire.APIFetch: r.fetch})
+	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{peer.APILoadShares: r.coordinate, peer.APISaveShares: r.coordinate, wire.APIFetch: r.fetch})
 	r.Must(r.Submit(coord.CreateInternalTopic{ID: coord.GroupsTopic, Partitions: 1}))
 	r.p = r.Create("t", settings...)
 	return r
@@ -72,16 +72,16 @@ func (r *rig) coordinate(c *rpc.Call) {
 		c.ReplyError(wire.CodeCoordinatorUnavailable)
 		return
 	}
-	var result brokerapi.ShareResult
+	var result peer.ShareResult
 	var resp wire.Message
-	if c.API == brokerapi.APILoadShares {
-		var load brokerapi.LoadSharesRequest
+	if c.API == peer.APILoadShares {
+		var load peer.LoadSharesRequest
 		r.Must(c.Decode(&load))
 		r.stored.Token, r.stored.Sequence = load.Token, 0
 		result.Offset, result.Metadata = r.stored.Offset, r.stored.Metadata
-		resp = &brokerapi.LoadSharesResponse{Results: []brokerapi.ShareResult{result}}
+		resp = &peer.LoadSharesResponse{Results: []peer.ShareResult{result}}
 	} else {
-		var save brokerapi.SaveSharesRequest
+		var save peer.SaveSharesRequest
 		r.Must(c.Decode(&save))
 		if st := save.States[0]; st.Token != r.stored.Token {
 			result.Code = wire.CodeConflict
@@ -90,7 +90,7 @@ func (r *rig) coordinate(c *rpc.Call) {
 			r.saves++
 		}
 		result.Leaving = r.leaving
-		resp = &brokerapi.SaveSharesResponse{Results: []brokerapi.ShareResult{result}}
+		resp = &peer.SaveSharesResponse{Results: []peer.ShareResult{result}}
 	}
 	r.held = append(r.held, func() { c.Reply(resp) })
 	if !r.stalled {
@@ -196,7 +196,7 @@ func TestFencedLeaderConfirmsAndHandsOutNothingStale(t *testing.T) {
 	r := newRig(t)
 	r.Append(r.p, "a=1", "b=1", "c=1")
 	r.expect(r.send("m", 1), "got 0:1")
-	r.stored = brokerapi.ShareState{Offset: 2} // a successor has finished two records
+	r.stored = peer.ShareState{Offset: 2} // a successor has finished two records
 	r.expect(r.send("m", 1, 0), "got; "+errReloading.Error())
 	r.expect(r.send("m", 1), "got 2:1")
 }

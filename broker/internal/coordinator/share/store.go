@@ -7,8 +7,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -36,12 +36,12 @@ type store struct {
 
 	// From the coordinator's last response.
 	leaders int  // that a member may be fetching from
-	backlog bool // see brokerapi.SaveSharesResponse
+	backlog bool // see peer.SaveSharesResponse
 }
 
 // failureOf returns the outcome of a request to the coordinator for its stream i. After
 // an error it leaves the results alone, since a late response may still be written there.
-func failureOf(results *[]brokerapi.ShareResult, i int, err error) error {
+func failureOf(results *[]peer.ShareResult, i int, err error) error {
 	switch {
 	case err != nil:
 		return err
@@ -81,12 +81,12 @@ func (so *store) mayLoad(s *stream) bool {
 }
 
 func (so *store) loadStreams(streams []*stream) {
-	req := brokerapi.LoadSharesRequest{Group: so.group, Token: so.random()}
+	req := peer.LoadSharesRequest{Group: so.group, Token: so.random()}
 	for _, s := range streams {
 		s.saves.loading, s.saves.token = true, req.Token
-		req.Partitions = append(req.Partitions, brokerapi.ShareOfLeader{ID: s.id, Epoch: so.image.Partition(s.id).LeaderEpoch})
+		req.Partitions = append(req.Partitions, peer.ShareOfLeader{ID: s.id, Epoch: so.image.Partition(s.id).LeaderEpoch})
 	}
-	resp := new(brokerapi.LoadSharesResponse)
+	resp := new(peer.LoadSharesResponse)
 	so.calls.toCoordinator(wire.GroupCoordinator, so.group, &req, resp, func(err error) {
 		if err == nil {
 			so.leaders = int(resp.Leaders)
@@ -203,11 +203,11 @@ func (so *store) maybeSave() {
 			due = append(due, s)
 		}
 	})
-	req := brokerapi.SaveSharesRequest{Group: so.group}
+	req := peer.SaveSharesRequest{Group: so.group}
 	var streams []*stream
 	for size := 0; len(streams) < len(due) && size < maxSaveBytes; {
 		s := due[(so.first+len(streams))%len(due)]
-		st := brokerapi.ShareState{ID: s.id, Token: s.saves.token}
+		st := peer.ShareState{ID: s.id, Token: s.saves.token}
 		if s.unsaved() {
 			st = s.snapshot(so.now)
 		}
@@ -215,7 +215,7 @@ func (so *store) maybeSave() {
 		size += len(st.Metadata) + saveOverhead
 	}
 	so.saving, so.first = true, (so.first+len(streams))%len(due)
-	resp := new(brokerapi.SaveSharesResponse)
+	resp := new(peer.SaveSharesResponse)
 	so.calls.toCoordinator(wire.GroupCoordinator, so.group, &req, resp, func(err error) {
 		so.saving = false
 		if err == nil {
@@ -231,7 +231,7 @@ func (so *store) maybeSave() {
 	})
 }
 
-func (so *store) finishSave(s *stream, st brokerapi.ShareState, err error) {
+func (so *store) finishSave(s *stream, st peer.ShareState, err error) {
 	s.saves.trouble.note(err, so.now.Mono)
 	switch {
 	case err == nil:

@@ -5,9 +5,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A stream is the queue of one log, from the load of its state until it is closed. The next load gets a new stream.
@@ -60,7 +60,7 @@ func (s *stream) unsaved() bool { return s.q.Changes() > s.saves.saved }
 func (s *stream) settles(change uint64) bool { return s.saves.saved >= change || s.closed != nil }
 
 // snapshot returns the state to store. It leaves out the table of parked keys if the coordinator has that table.
-func (s *stream) snapshot(now mem.Now) brokerapi.ShareState {
+func (s *stream) snapshot(now mem.Now) peer.ShareState {
 	if s.saves.sent == s.q.Changes() { // the coordinator ignores a repeated sequence, which may have another table
 		s.q.Touch()
 	}
@@ -70,11 +70,11 @@ func (s *stream) snapshot(now mem.Now) brokerapi.ShareState {
 		s.saves.savedTable = "" // until the response, the coordinator may have either table
 	}
 	s.saves.sent = s.q.Changes()
-	return brokerapi.ShareState{ID: s.id, Token: s.saves.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
+	return peer.ShareState{ID: s.id, Token: s.saves.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
 }
 
 // confirm notes that the coordinator has stored a snapshot, or has found the token of an empty one valid.
-func (s *saveState) confirm(st brokerapi.ShareState, now time.Duration) {
+func (s *saveState) confirm(st peer.ShareState, now time.Duration) {
 	s.checkAt = now + checkInterval
 	if st.Sequence > s.saved {
 		s.saved, s.savedAt, s.savedStart = st.Sequence, now, st.Offset

@@ -8,11 +8,11 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/handlertopic"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -29,7 +29,7 @@ type strictRig struct {
 func newStrictRig(t *testing.T) *strictRig {
 	r := &strictRig{rig: newRig(t)}
 	r.Attach(func(*coord.Image) { r.s.Refresh() }, node.Handlers{
-		brokerapi.APILoadShares: r.load, brokerapi.APISaveShares: r.save,
+		peer.APILoadShares: r.load, peer.APISaveShares: r.save,
 		wire.APIFetch: r.fetch, wire.APIListOffsets: r.listOffsets, wire.APIOffsetFetch: r.fetchProgress,
 	})
 	r.setOrder("strict")
@@ -42,13 +42,13 @@ func newStrictRig(t *testing.T) *strictRig {
 }
 
 func (r *strictRig) load(c *rpc.Call) {
-	var req brokerapi.LoadSharesRequest
-	var resp brokerapi.LoadSharesResponse
+	var req peer.LoadSharesRequest
+	var resp peer.LoadSharesResponse
 	r.Must(c.Decode(&req))
 	for _, p := range req.Partitions {
-		result := brokerapi.ShareResult{Offset: r.stored.Offset, Metadata: r.stored.Metadata}
+		result := peer.ShareResult{Offset: r.stored.Offset, Metadata: r.stored.Metadata}
 		if p.ID == r.retries.ID() {
-			result = brokerapi.ShareResult{Code: r.retriesCode, Offset: r.retried}
+			result = peer.ShareResult{Code: r.retriesCode, Offset: r.retried}
 		}
 		resp.Results = append(resp.Results, result)
 	}
@@ -56,9 +56,9 @@ func (r *strictRig) load(c *rpc.Call) {
 }
 
 func (r *strictRig) save(c *rpc.Call) {
-	var req brokerapi.SaveSharesRequest
+	var req peer.SaveSharesRequest
 	r.Must(c.Decode(&req))
-	c.Reply(&brokerapi.SaveSharesResponse{Results: make([]brokerapi.ShareResult, len(req.States))})
+	c.Reply(&peer.SaveSharesResponse{Results: make([]peer.ShareResult, len(req.States))})
 }
 
 func (r *strictRig) listOffsets(c *rpc.Call) {

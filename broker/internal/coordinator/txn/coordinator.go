@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Limits, all inclusive.
@@ -152,8 +153,8 @@ func (c *Coordinator) Add(p Producer, ids []wire.PartitionID, done func(number i
 }
 
 // Join serves a Participant.
-func (c *Coordinator) Join(q wire.JoinTxnRequest, done func(wire.JoinTxnResponse, error)) {
-	c.do(q.Producer.TxnID, func(m *machine) { m.join(q, done) }, func(err error) { done(wire.JoinTxnResponse{}, err) })
+func (c *Coordinator) Join(q peer.JoinTxnRequest, done func(peer.JoinTxnResponse, error)) {
+	c.do(q.Producer.TxnID, func(m *machine) { m.join(q, done) }, func(err error) { done(peer.JoinTxnResponse{}, err) })
 }
 
 // End decides p's transaction and returns the identity for the next one.
@@ -167,8 +168,8 @@ func (c *Coordinator) Abort(p wire.TxnProducer, done func(error)) {
 }
 
 // Resolve serves a Participant.
-func (c *Coordinator) Resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnResponse, error)) {
-	c.shards.DoAt(ShardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(wire.ResolveTxnResponse{}, err) })
+func (c *Coordinator) Resolve(q peer.ResolveTxnRequest, done func(peer.ResolveTxnResponse, error)) {
+	c.shards.DoAt(ShardOf(q.Producer), func(m *machine) { m.resolve(q, done) }, func(err error) { done(peer.ResolveTxnResponse{}, err) })
 }
 
 // List describes the transactional ids of one shard.

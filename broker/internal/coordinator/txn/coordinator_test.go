@@ -9,8 +9,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard/shardtest"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var a, b = wire.PartitionID{Topic: 2000, Partition: 1}, wire.PartitionID{Topic: 2001, Partition: 2}
@@ -27,7 +27,7 @@ type rig struct {
 	loss        wire.Epoch // of the shards
 	losses      map[wire.PartitionID]wire.Epoch
 	epoch       wire.Epoch // of every leader
-	flushes     []brokerapi.LedPartition
+	flushes     []peer.LedPartition
 	lagging     bool // the topic only seems deleted, until a barrier
 }
 
@@ -57,21 +57,21 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
-	if to == r.down && (!r.onlyMarkers || req.API() == wire.APIWriteMarkers) {
+	if to == r.down && (!r.onlyMarkers || req.API() == peer.APIWriteMarkers) {
 		done(wire.CodeTimeout)
 		return
 	}
-	if flush, ok := req.(*brokerapi.FlushTxnRequest); ok {
+	if flush, ok := req.(*peer.FlushTxnRequest); ok {
 		r.flushes = append(r.flushes, flush.Partitions...)
-		resp.(*brokerapi.FlushTxnResponse).Done = flush.Partitions
+		resp.(*peer.FlushTxnResponse).Done = flush.Partitions
 		done(nil)
 		return
 	}
-	m := req.(*wire.WriteMarkersRequest)
+	m := req.(*peer.WriteMarkersRequest)
 	for _, id := range m.Partitions {
 		r.markers[id] = append(r.markers[id], m.Marker)
 	}
-	resp.(*wire.WriteMarkersResponse).Done = m.Partitions
+	resp.(*peer.WriteMarkersResponse).Done = m.Partitions
 	done(nil)
 }
 
@@ -247,8 +247,8 @@ func TestVersion1(t *testing.T) {
 	p := r.claim(V1)
 	verify := func(id wire.PartitionID, want wire.Code) {
 		t.Helper()
-		ask(r, want, func(done func(wire.JoinTxnResponse, error)) {
-			r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: true}, done)
+		ask(r, want, func(done func(peer.JoinTxnResponse, error)) {
+			r.c.Join(peer.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: true}, done)
 		})
 	}
 	r.end(p, true, wire.CodeInvalidTxnState)
@@ -306,8 +306,8 @@ func TestResolve(t *testing.T) {
 	}
 	r.add(p, ok, a)
 	for epoch, want := range []wire.TxnState{wire.TxnCommitted, wire.TxnAborted, wire.TxnOpen, wire.TxnEmpty} {
-		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: int16(epoch), Partition: a}
-		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }).State; got != want {
+		q := peer.ResolveTxnRequest{Producer: p.ID, Epoch: int16(epoch), Partition: a}
+		if got := ask(r, ok, func(done func(peer.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }).State; got != want {
 			t.Errorf("epoch %d is %v, want %v", epoch, got, want)
 		}
 	}
@@ -342,8 +342,8 @@ func TestResolveVersion1AfterLoss(t *testing.T) {
 	}
 	f := func(id wire.PartitionID, previous int64, want wire.TxnState, number int64) {
 		t.Helper()
-		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Previous: previous, Partition: id, AfterLoss: true}
-		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want || got.Number != number {
+		q := peer.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Previous: previous, Partition: id, AfterLoss: true}
+		if got := ask(r, ok, func(done func(peer.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want || got.Number != number {
 			t.Fatalf("after marker %d: %+v, want %v with number %d", previous, got, want, number)
 		}
 	}
@@ -407,8 +407,8 @@ func TestVersion2CommitCoversNoEarlierTransactionOfItsEpoch(t *testing.T) {
 	next := r.end(p, true, ok)
 	f := func(id wire.PartitionID, previous int64, want wire.TxnState) {
 		t.Helper()
-		q := wire.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Partition: id, Previous: previous, AfterLoss: true}
-		if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want {
+		q := peer.ResolveTxnRequest{Producer: p.ID, Epoch: p.Epoch, Partition: id, Previous: previous, AfterLoss: true}
+		if got := ask(r, ok, func(done func(peer.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want {
 			t.Errorf("unmarked records after transaction %d are %v, want %v", previous, got.State, want)
 		}
 	}

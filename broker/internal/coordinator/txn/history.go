@@ -4,6 +4,7 @@ import (
 	"math/bits"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -43,7 +44,7 @@ func (h history) with(ids []wire.PartitionID, commit bool) history {
 
 // identify finds the V1 transaction that is open in a partition which may have
 // lost markers: it is the first to include the partition after the last marker there.
-func (s *state) identify(q wire.ResolveTxnRequest) (outcome wire.TxnState, number int64) {
+func (s *state) identify(q peer.ResolveTxnRequest) (outcome wire.TxnState, number int64) {
 	decided, current := s.number, s.phase == wire.TxnOpen && s.includes(q.Partition)
 	if s.phase == wire.TxnOpen {
 		decided--

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // minFlushEachTimeout separates Flink's default time-out from that of Kafka Streams.
@@ -58,10 +59,10 @@ func setEpoch(epochs *map[wire.PartitionID]wire.Epoch, id wire.PartitionID, epoc
 }
 
 // join serves a partition's leader, and decides when it flushes the transaction's writes.
-func (m *machine) join(q wire.JoinTxnRequest, done func(wire.JoinTxnResponse, error)) {
+func (m *machine) join(q peer.JoinTxnRequest, done func(peer.JoinTxnResponse, error)) {
 	p := Native(q.Producer)
 	joined := func(number int64, err error) {
-		resp := wire.JoinTxnResponse{Number: number}
+		resp := peer.JoinTxnResponse{Number: number}
 		switch e := m.byName[p.TxnID]; {
 		case err != nil || !q.DefersFlush:
 			done(resp, err)

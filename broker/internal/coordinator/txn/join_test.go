@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // join is the request of a leader that offers to defer its flushes.
@@ -14,8 +15,8 @@ func (r *rig) join(p Producer, id wire.PartitionID, wantFlushEach bool) {
 	if p.Protocol == V1 {
 		r.add(p, ok, id)
 	}
-	q := wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, DefersFlush: true, CanFlushEach: true}
-	resp := ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(q, done) })
+	q := peer.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, DefersFlush: true, CanFlushEach: true}
+	resp := ask(r, ok, func(done func(peer.JoinTxnResponse, error)) { r.c.Join(q, done) })
 	if resp.FlushEach != wantFlushEach {
 		r.t.Fatalf("FlushEach is %t", resp.FlushEach)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -75,8 +76,8 @@ func (m *machine) sendMarkers(e *entry) {
 	byLeader, missing := m.locate(e.partitions)
 	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
 		r.calls++
-		var resp wire.WriteMarkersResponse
-		m.c.config.Net.Call(node, peernet.Service, &wire.WriteMarkersRequest{Marker: marker, Partitions: byLeader[node]}, &resp, func(err error) {
+		var resp peer.WriteMarkersResponse
+		m.c.config.Net.Call(node, peernet.Service, &peer.WriteMarkersRequest{Marker: marker, Partitions: byLeader[node]}, &resp, func(err error) {
 			m.shard.Post(func() { m.marked(e, r, resp.Done, err) })
 		})
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxWaitingWrites bounds the requests of one producer that wait for one
@@ -77,11 +77,11 @@ func (a *Participant) Verify(p Producer, id wire.PartitionID, done func(number i
 
 // VerifyFor is Verify for a delay shard that is about to change the records of target.
 func (a *Participant) VerifyFor(target wire.TopicID, p Producer, id wire.PartitionID, done func(number int64, err error)) {
-	a.join(p, wire.JoinTxnRequest{Partition: id, Target: target}, func(resp wire.JoinTxnResponse, err error) { done(resp.Number, err) })
+	a.join(p, peer.JoinTxnRequest{Partition: id, Target: target}, func(resp peer.JoinTxnResponse, err error) { done(resp.Number, err) })
 }
 
-func (a *Participant) join(p Producer, req wire.JoinTxnRequest, done func(wire.JoinTxnResponse, error)) {
-	var resp wire.JoinTxnResponse
+func (a *Participant) join(p Producer, req peer.JoinTxnRequest, done func(peer.JoinTxnResponse, error)) {
+	var resp peer.JoinTxnResponse
 	node := wire.NoNode
 	if n := a.Shards(); n > 0 {
 		node = a.Coordinator(wire.ShardOf(p.TxnID, n))
@@ -159,8 +159,8 @@ func (a *Participant) enqueue(key stream, w pendingWrite) (ahead int) {
 // the result to the requests of that sender which follow it.
 func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	p := first.producer
-	req := wire.JoinTxnRequest{Partition: key.partition, DefersFlush: a.DefersFlush(key.partition), LeaderEpoch: first.partition.View().Epoch, CanFlushEach: true}
-	verified := func(resp wire.JoinTxnResponse, err error) {
+	req := peer.JoinTxnRequest{Partition: key.partition, DefersFlush: a.DefersFlush(key.partition), LeaderEpoch: first.partition.View().Epoch, CanFlushEach: true}
+	verified := func(resp peer.JoinTxnResponse, err error) {
 		number := resp.Number
 		w, ok := a.advance(key, 0)
 		for ; ok && w.producer == p; w, ok = a.advance(key, 1) {
@@ -180,7 +180,7 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 	}
 	a.settle(first.partition, p.ID, func(err error) {
 		if err != nil {
-			verified(wire.JoinTxnResponse{}, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
+			verified(peer.JoinTxnResponse{}, wire.Errorf(wire.CodeConcurrentTxn, "an earlier transaction may still be open: %v", err))
 			return
 		}
 		a.join(p, req, verified)
@@ -234,8 +234,8 @@ func (a *Participant) WriteMarkers(m wire.Marker, ids []wire.PartitionID, done f
 
 // Flush has the replicas of partitions that this broker leads flush a producer's transactional
 // records, and returns those where that is done. The coordinator retries the others.
-func (a *Participant) Flush(producer wire.ProducerID, all []brokerapi.LedPartition, done func(flushed []brokerapi.LedPartition)) {
-	each(all, func(led brokerapi.LedPartition, done func(error)) {
+func (a *Participant) Flush(producer wire.ProducerID, all []peer.LedPartition, done func(flushed []peer.LedPartition)) {
+	each(all, func(led peer.LedPartition, done func(error)) {
 		partition, err := a.Leader(led.ID)
 		if err != nil {
 			done(err)

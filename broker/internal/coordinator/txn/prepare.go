@@ -7,10 +7,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var (
@@ -64,7 +64,7 @@ func (x *preparation) send() {
 	x.round = &round{pause: task.Backoff(x.round.pause, minMarkerPause, maxMarkerPause)}
 	x.timer.Reset(markerTimeout)
 	config := &x.m.c.config
-	byLeader, stale := map[wire.NodeID][]brokerapi.LedPartition{}, x.e.inherited
+	byLeader, stale := map[wire.NodeID][]peer.LedPartition{}, x.e.inherited
 	for id, joinedIn := range x.e.unflushed {
 		// The leader vouches for this epoch, and mayHaveLost for what came before it.
 		epoch := config.LeaderEpoch(id)
@@ -72,12 +72,12 @@ func (x *preparation) send() {
 		case !exists || epoch < joinedIn:
 			stale = true
 		case node != wire.NoNode:
-			byLeader[node] = append(byLeader[node], brokerapi.LedPartition{ID: id, Epoch: epoch})
+			byLeader[node] = append(byLeader[node], peer.LedPartition{ID: id, Epoch: epoch})
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(byLeader)) {
-		req, resp := &brokerapi.FlushTxnRequest{Producer: x.e.writer.id, Partitions: byLeader[node]}, new(brokerapi.FlushTxnResponse)
-		slices.SortFunc(req.Partitions, func(a, b brokerapi.LedPartition) int { return comparePartitions(a.ID, b.ID) })
+		req, resp := &peer.FlushTxnRequest{Producer: x.e.writer.id, Partitions: byLeader[node]}, new(peer.FlushTxnResponse)
+		slices.SortFunc(req.Partitions, func(a, b peer.LedPartition) int { return comparePartitions(a.ID, b.ID) })
 		config.Net.Call(node, peernet.Service, req, resp, x.then(func() { x.noteFlushed(resp.Done) }))
 	}
 	if stale {
@@ -115,7 +115,7 @@ func (x *preparation) then(apply func()) func(error) {
 	}
 }
 
-func (x *preparation) noteFlushed(done []brokerapi.LedPartition) {
+func (x *preparation) noteFlushed(done []peer.LedPartition) {
 	for _, p := range done {
 		if p.Epoch >= x.e.unflushed[p.ID] {
 			delete(x.e.unflushed, p.ID)

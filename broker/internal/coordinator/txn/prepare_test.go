@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // claimDeferring returns a producer whose time-out is short enough for its leaders to defer their flushes.
@@ -23,8 +23,8 @@ func (r *rig) joinUnflushed(p Producer, id wire.PartitionID, epoch wire.Epoch) {
 	if p.Protocol == V1 {
 		r.add(p, ok, id)
 	}
-	q := wire.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, DefersFlush: true, LeaderEpoch: epoch}
-	ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(q, done) })
+	q := peer.JoinTxnRequest{Producer: p.Wire(), Partition: id, VerifyOnly: p.Protocol == V1, DefersFlush: true, LeaderEpoch: epoch}
+	ask(r, ok, func(done func(peer.JoinTxnResponse, error)) { r.c.Join(q, done) })
 }
 
 func (r *rig) startCommit(p Producer) *wire.Code {
@@ -58,7 +58,7 @@ func TestCommitWaitsForTheFlushWithoutItsProducer(t *testing.T) {
 		r.wantOutcomes(a, true)
 		healthtest.Want(t, r.c.Health, r.Now())
 		r.end(p, true, ok)
-		if want := []brokerapi.LedPartition{{ID: b}}; !slices.Equal(r.flushes, want) {
+		if want := []peer.LedPartition{{ID: b}}; !slices.Equal(r.flushes, want) {
 			t.Errorf("got the flushes %v, want %v", r.flushes, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestLossAbortsOnlyTheTransactionsThatItMayConcern(t *testing.T) {
 		r.joinUnflushed(p, b, 9) // as after the loss of all its records
 		r.wantCode(r.startCommit(p), want)
 		r.wantOutcomes(a, true, want == ok)
-		if want == ok && !slices.Contains(r.flushes, brokerapi.LedPartition{ID: a, Epoch: 9}) {
+		if want == ok && !slices.Contains(r.flushes, peer.LedPartition{ID: a, Epoch: 9}) {
 			t.Errorf("%v was not flushed", a)
 		}
 	}
@@ -126,7 +126,7 @@ func TestJoinThatACommitOvertakesIsRefused(t *testing.T) {
 	p := r.claimDeferring(V2)
 	r.add(p, ok, a)
 	join := unanswered
-	r.c.Join(wire.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ wire.JoinTxnResponse, err error) { join = wire.CodeOf(err) })
+	r.c.Join(peer.JoinTxnRequest{Producer: p.Wire(), Partition: b, DefersFlush: true}, func(_ peer.JoinTxnResponse, err error) { join = wire.CodeOf(err) })
 	r.end(p, true, ok)
 	r.wantCode(&join, wire.CodeConcurrentTxn)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Bounds on the requests that wait for one id's transaction to complete.
@@ -278,8 +279,8 @@ func (m *machine) abort(p Producer, done func(error)) {
 	}
 }
 
-func (m *machine) resolve(q wire.ResolveTxnRequest, done func(wire.ResolveTxnResponse, error)) {
-	resp := wire.ResolveTxnResponse{State: wire.TxnEmpty}
+func (m *machine) resolve(q peer.ResolveTxnRequest, done func(peer.ResolveTxnResponse, error)) {
+	resp := peer.ResolveTxnResponse{State: wire.TxnEmpty}
 	switch e := m.byProducer[q.Producer]; {
 	case e == nil:
 	case internal(q.Partition):

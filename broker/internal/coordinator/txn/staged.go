@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A ListFunc calls visit, one call at a time, for what transactions have staged in
@@ -61,8 +62,8 @@ func (s *StagedSweep) resolve(t stagedTxn) {
 	if node == wire.NoNode {
 		return
 	}
-	req := &wire.ResolveTxnRequest{Producer: t.producer, Previous: t.number - 1, Partition: wire.PartitionID{Topic: s.Topic, Partition: t.shard}}
-	var resp wire.ResolveTxnResponse
+	req := &peer.ResolveTxnRequest{Producer: t.producer, Previous: t.number - 1, Partition: wire.PartitionID{Topic: s.Topic, Partition: t.shard}}
+	var resp peer.ResolveTxnResponse
 	a.Net.Call(node, peernet.Service, req, &resp, func(err error) {
 		if err != nil || resp.State.Active() {
 			return

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestResolveStaged(t *testing.T) {
@@ -12,8 +13,8 @@ func TestResolveStaged(t *testing.T) {
 		r, groups := newRig(t), wire.PartitionID{Topic: coord.GroupsTopic, Partition: 1}
 		f := func(p Producer, number int64, want wire.TxnState) {
 			t.Helper()
-			q := wire.ResolveTxnRequest{Producer: p.ID, Previous: number - 1, Partition: groups}
-			if got := ask(r, ok, func(done func(wire.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want {
+			q := peer.ResolveTxnRequest{Producer: p.ID, Previous: number - 1, Partition: groups}
+			if got := ask(r, ok, func(done func(peer.ResolveTxnResponse, error)) { r.c.Resolve(q, done) }); got.State != want {
 				t.Fatalf("V%d transaction %d is %v, want %v", protocol, number, got.State, want)
 			}
 		}

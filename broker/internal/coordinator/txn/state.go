@@ -7,6 +7,7 @@ import (
 
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var (
@@ -220,8 +221,8 @@ func (s *state) complete() {
 	}
 }
 
-// resolve answers a leader that has a transaction open; see wire.ResolveTxnResponse.
-func (s *state) resolve(q wire.ResolveTxnRequest) wire.TxnState {
+// resolve answers a leader that has a transaction open; see peer.ResolveTxnResponse.
+func (s *state) resolve(q peer.ResolveTxnRequest) wire.TxnState {
 	id := identity{q.Producer, q.Epoch}
 	switch {
 	case id == s.writer && (s.ending() || s.includes(q.Partition)):

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // SweepInterval is how often Sweep is to be called.
@@ -65,9 +66,9 @@ func (a *Participant) resolve(partition *repl.Partition, view *repl.View, t stor
 		done(errNoCoordinator)
 		return
 	}
-	req := &wire.ResolveTxnRequest{Producer: t.Producer, Epoch: t.Epoch, Previous: t.Previous, Partition: partition.ID(),
+	req := &peer.ResolveTxnRequest{Producer: t.Producer, Epoch: t.Epoch, Previous: t.Previous, Partition: partition.ID(),
 		AfterLoss: a.afterLoss(partition.ID(), view, t)}
-	var resp wire.ResolveTxnResponse
+	var resp peer.ResolveTxnResponse
 	a.Net.Call(node, peernet.Service, req, &resp, func(err error) {
 		if err != nil || resp.State.Active() {
 			done(err)

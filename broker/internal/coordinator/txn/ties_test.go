@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/shard"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func (r *rig) ties(since Mark) (now Mark, topics [][]uint64) {
@@ -74,8 +75,8 @@ func TestSchedulesTieTheirTargetsAcrossAFailover(t *testing.T) {
 		r := newRig(t)
 		p := r.claim(V2)
 		r.add(p, ok, a)
-		join := wire.JoinTxnRequest{Producer: p.Wire(), Partition: wire.PartitionID{Topic: coord.DelaysTopic, Partition: 1}, Target: target}
-		ask(r, ok, func(done func(wire.JoinTxnResponse, error)) { r.c.Join(join, done) })
+		join := peer.JoinTxnRequest{Producer: p.Wire(), Partition: wire.PartitionID{Topic: coord.DelaysTopic, Partition: 1}, Target: target}
+		ask(r, ok, func(done func(peer.JoinTxnResponse, error)) { r.c.Join(join, done) })
 		r.Elect()
 		r.end(p, true, ok)
 		r.wantTies(Mark{}, want)

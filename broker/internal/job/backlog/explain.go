@@ -6,9 +6,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 
 // Explain returns the warnings of Health about the topics' named groups. It asks their
 // coordinators, so it works on a broker without a replica.
-func (s *Service) Explain(_ *admission.Caller, req *brokerapi.CheckBacklogsRequest, done func(wire.Message, error)) {
+func (s *Service) Explain(_ *admission.Caller, req *wire.CheckBacklogsRequest, done func(wire.Message, error)) {
 	var questions []*question
 	image := s.Node.Image()
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(req.Topics))) {
@@ -29,7 +29,7 @@ func (s *Service) Explain(_ *admission.Caller, req *brokerapi.CheckBacklogsReque
 		}
 	}
 	if len(questions) == 0 {
-		done(&brokerapi.CheckBacklogsResponse{}, nil)
+		done(&wire.CheckBacklogsResponse{}, nil)
 		return
 	}
 	if !s.explaining.TryTake(1) {
@@ -39,13 +39,13 @@ func (s *Service) Explain(_ *admission.Caller, req *brokerapi.CheckBacklogsReque
 	askAll := func(co *task.Coro) error { return task.Each(co, maxQuestions, questions, s.answer) }
 	s.loops().Go(askAll, func(err error) {
 		s.explaining.Give(1)
-		var all []brokerapi.BacklogWarning
+		var all []wire.BacklogWarning
 		for _, q := range questions {
 			for _, f := range q.report.Findings() {
-				all = append(all, brokerapi.BacklogWarning{Topic: q.topic.Name, Group: q.group, Kind: f.Kind, Message: f.Cause})
+				all = append(all, wire.BacklogWarning{Topic: q.topic.Name, Group: q.group, Kind: f.Kind, Message: f.Cause})
 			}
 		}
-		done(&brokerapi.CheckBacklogsResponse{Warnings: all}, err)
+		done(&wire.CheckBacklogsResponse{Warnings: all}, err)
 	})
 }
 
@@ -57,7 +57,7 @@ type question struct {
 
 // answer asks as no broker, so that the coordinator takes nothing as a report.
 func (s *Service) answer(co *task.Coro, q *question) error {
-	resp, err := s.exchange(co, brokerapi.BacklogRequest{Group: q.group, Topic: q.topic.ID, Node: wire.NoNode})
+	resp, err := s.exchange(co, peer.BacklogRequest{Group: q.group, Topic: q.topic.ID, Node: wire.NoNode})
 	if err != nil {
 		warnOfSilence(&q.report, q.topic, groupStatus{name: q.group, err: err})
 		return nil

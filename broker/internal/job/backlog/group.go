@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A group is what a broker knows of an awaited group in one topic.
@@ -20,20 +20,20 @@ type group struct {
 
 // A position is a group's state in one partition.
 type position struct {
-	offset wire.Offset             // the first that it may need; 0 if that is unknown
-	window brokerapi.BacklogWindow // zero unless it is a share group
-	shared brokerapi.BacklogSize   // as the coordinator last knew it
-	local  measurement             // current while this broker leads
-	waived bool                    // retention does not wait for it
+	offset wire.Offset        // the first that it may need; 0 if that is unknown
+	window peer.BacklogWindow // zero unless it is a share group
+	shared peer.BacklogSize   // as the coordinator last knew it
+	local  measurement        // current while this broker leads
+	waived bool               // retention does not wait for it
 }
 
 // report returns the sizes for the coordinator. Before the offsets are known, they would
 // be those of the whole logs, and would stop the producers on all brokers.
-func (g *group) report(led []replica) map[int32]brokerapi.BacklogSize {
+func (g *group) report(led []replica) map[int32]peer.BacklogSize {
 	if !g.heard {
 		return nil
 	}
-	sizes := map[int32]brokerapi.BacklogSize{}
+	sizes := map[int32]peer.BacklogSize{}
 	for _, r := range led {
 		sizes[r.n] = g.partitions[r.n].local.BacklogSize
 	}
@@ -42,12 +42,12 @@ func (g *group) report(led []replica) map[int32]brokerapi.BacklogSize {
 
 // apply takes a response, which may have more or fewer partitions. Sizes that a new
 // coordinator lacks stay as they were.
-func (g *group) apply(resp *brokerapi.BacklogResponse, now time.Duration) {
+func (g *group) apply(resp *peer.BacklogResponse, now time.Duration) {
 	g.heard, g.heardAt = true, now
 	g.confirmed, g.exists, g.reads = resp.Confirmed, resp.Exists, resp.Reads
 	g.lowSpace = resp.LowSpace
 	for n := range min(len(g.partitions), len(resp.Offsets), len(resp.Sizes)) {
-		g.partitions[n].offset, g.partitions[n].window = resp.Offsets[n], brokerapi.BacklogWindow{}
+		g.partitions[n].offset, g.partitions[n].window = resp.Offsets[n], peer.BacklogWindow{}
 		if n < len(resp.Windows) {
 			g.partitions[n].window = resp.Windows[n]
 		}
@@ -59,7 +59,7 @@ func (g *group) apply(resp *brokerapi.BacklogResponse, now time.Duration) {
 
 // total returns the group's backlog in the topic, and how much of it the coordinator has not
 // heard of from this broker. Known is false if a partition is missing from it.
-func (g *group) total(led []replica) (sum brokerapi.BacklogSize, unreported int64) {
+func (g *group) total(led []replica) (sum peer.BacklogSize, unreported int64) {
 	sum.Known = true
 	for n, p := range g.partitions {
 		size := p.shared

@@ -4,11 +4,11 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // diskTimeout is how long a round waits for a directory before it estimates.
@@ -16,7 +16,7 @@ const diskTimeout = 500 * time.Millisecond
 
 // A measurement is a group's backlog in a partition that this broker leads.
 type measurement struct {
-	brokerapi.BacklogSize
+	peer.BacklogSize
 	of      logState
 	first   wire.Offset // no record that the group can read lies between its offset and this
 	settled bool        // the same state would give the same result
@@ -27,7 +27,7 @@ type logState struct {
 	epoch                      wire.Epoch
 	offset, start, stable, end wire.Offset
 	bytes                      int64
-	window                     brokerapi.BacklogWindow
+	window                     peer.BacklogWindow
 }
 
 // A probe is a measurement that is due.

@@ -31,7 +31,7 @@ type groupStatus struct {
 	heard         bool          // its coordinator has responded
 	heardAt       time.Duration // when it last did, or was first asked
 	err           error         // of the last request
-	exists, reads bool          // as in brokerapi.BacklogResponse
+	exists, reads bool          // as in peer.BacklogResponse
 	passing       bool          // it is a share group that has gone on past an unfinished record, which no limit stops
 	held          int64         // bytes beyond retention that it has not read, in the partitions led here
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -127,13 +127,13 @@ func (w *Waits) lacksSpace(x *wait, t *coord.Topic) bool {
 
 // askToGiveWay has the leader delete first, so that no follower drops a tombstone that the leader keeps for a group.
 func (w *Waits) askToGiveWay(co *task.Coro, leader wire.NodeID, checks []check) {
-	req := new(brokerapi.GiveWayRequest)
+	req := new(peer.GiveWayRequest)
 	for _, c := range checks {
 		req.Partitions = append(req.Partitions, c.replica.ID())
 	}
 	var err error = wire.CodeOffline
 	if leader != wire.NoNode {
-		err = w.call(co, leader, req, new(brokerapi.GiveWayResponse))
+		err = w.call(co, leader, req, new(peer.GiveWayResponse))
 	}
 	now := w.Node.Now().Mono
 	for _, c := range checks {
@@ -148,7 +148,7 @@ func (w *Waits) askToGiveWay(co *task.Coro, leader wire.NodeID, checks []check) 
 func (w *Waits) askCoordinators(co *task.Coro, questions []check) {
 	var err error
 	for checks := range slices.Chunk(questions, maxAsked) {
-		var slowest []brokerapi.SlowestReader
+		var slowest []peer.SlowestReader
 		if err == nil { // or else each further request would wait for its time-out
 			slowest, err = w.slowestReaders(co, checks)
 		}
@@ -164,10 +164,10 @@ func (w *Waits) askCoordinators(co *task.Coro, questions []check) {
 }
 
 // slowestReaders returns a reader for each check. It needs a response from every shard.
-func (w *Waits) slowestReaders(co *task.Coro, checks []check) ([]brokerapi.SlowestReader, error) {
-	slowest, expired := make([]brokerapi.SlowestReader, len(checks)), make([]brokerapi.ExpiredRecords, len(checks))
+func (w *Waits) slowestReaders(co *task.Coro, checks []check) ([]peer.SlowestReader, error) {
+	slowest, expired := make([]peer.SlowestReader, len(checks)), make([]peer.ExpiredRecords, len(checks))
 	for i, c := range checks {
-		slowest[i].Offset, expired[i] = math.MaxInt64, brokerapi.ExpiredRecords{ID: c.replica.ID(), Below: c.below}
+		slowest[i].Offset, expired[i] = math.MaxInt64, peer.ExpiredRecords{ID: c.replica.ID(), Below: c.below}
 	}
 	locator := coordinators.Locator{Node: w.Node}
 	offsets, err := task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*coord.Topic, error)) {
@@ -176,12 +176,12 @@ func (w *Waits) slowestReaders(co *task.Coro, checks []check) ([]brokerapi.Slowe
 	if offsets == nil || err != nil { // without that topic, there has never been a group
 		return slowest, err
 	}
-	var requests []*brokerapi.SlowestReadersRequest
+	var requests []*peer.SlowestReadersRequest
 	for shard := range int32(len(offsets.States)) {
-		requests = append(requests, &brokerapi.SlowestReadersRequest{Shard: shard, Version: w.Node.Image().Version(), Partitions: expired})
+		requests = append(requests, &peer.SlowestReadersRequest{Shard: shard, Version: w.Node.Image().Version(), Partitions: expired})
 	}
-	return slowest, task.Each(co, maxQuestions, requests, func(co *task.Coro, req *brokerapi.SlowestReadersRequest) error {
-		leader, resp := locator.Leader(offsets, req.Shard), new(brokerapi.SlowestReadersResponse)
+	return slowest, task.Each(co, maxQuestions, requests, func(co *task.Coro, req *peer.SlowestReadersRequest) error {
+		leader, resp := locator.Leader(offsets, req.Shard), new(peer.SlowestReadersResponse)
 		if leader == wire.NoNode {
 			return wire.Errorf(wire.CodeCoordinatorUnavailable, "group coordinator %d has no leader", req.Shard)
 		}

@@ -11,11 +11,11 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -110,7 +110,7 @@ func (w *watcher) round(co *task.Coro, t *coord.Topic, version wire.Offset) {
 	}
 	lowSpace := slices.ContainsFunc(replicas, func(r replica) bool { return w.s.Data.Admission.DiskNearlyFull(r.Dir()) })
 	task.Each(co, len(w.groups), w.groups, func(co *task.Coro, g *group) error {
-		w.ask(co, g, brokerapi.BacklogRequest{Sizes: g.report(led), Confirm: version, LowSpace: lowSpace && !g.named})
+		w.ask(co, g, peer.BacklogRequest{Sizes: g.report(led), Confirm: version, LowSpace: lowSpace && !g.named})
 		return nil
 	})
 	w.followQueues(co, t, led, now)
@@ -248,7 +248,7 @@ func (w *watcher) retain(t *coord.Topic, replicas []replica) (released map[int32
 }
 
 // ask exchanges the backlog of g with its coordinator.
-func (w *watcher) ask(co *task.Coro, g *group, req brokerapi.BacklogRequest) {
+func (w *watcher) ask(co *task.Coro, g *group, req peer.BacklogRequest) {
 	n := w.s.Node
 	req.Group, req.Topic, req.Node = g.name, w.id, n.ID()
 	resp, err := w.s.exchange(co, req)
@@ -261,15 +261,15 @@ func (w *watcher) ask(co *task.Coro, g *group, req brokerapi.BacklogRequest) {
 	}
 }
 
-func (s *Service) exchange(co *task.Coro, req brokerapi.BacklogRequest) (*brokerapi.BacklogResponse, error) {
+func (s *Service) exchange(co *task.Coro, req peer.BacklogRequest) (*peer.BacklogResponse, error) {
 	n := s.Node
-	return task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*brokerapi.BacklogResponse, error)) {
+	return task.AwaitWithin(co, askTimeout, errNoResponse, func(done func(*peer.BacklogResponse, error)) {
 		coordinators.Locator{Node: n}.Find(wire.GroupCoordinator, req.Group, func(to wire.NodeID, _ int32, err error) {
 			if err != nil {
 				done(nil, err)
 				return
 			}
-			resp := new(brokerapi.BacklogResponse)
+			resp := new(peer.BacklogResponse)
 			n.Net().Call(to, peernet.Service, &req, resp, func(err error) { done(resp, err) })
 		})
 	})

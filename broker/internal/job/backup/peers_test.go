@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// These orders and their JSON keys were released. A new request gets a message in package brokerapi instead.
+// These orders and their JSON keys were released. A new request gets a message in package peer instead.
 func TestOrdersAreFrozen(t *testing.T) {
 	const job, token = `"Job":"j","Metadata":7`, `,"Token":[1,0,0,0,0,0,0,0,0,0,0,0,0,0,0,0],"Limit":9`
 	const target = `,"Target":{"Topic":2,"Partition":3}`

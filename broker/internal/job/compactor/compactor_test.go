@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // start returns a compactor and a partition with one superseded record.
@@ -109,10 +110,10 @@ func TestRepairUnderAHoldKeepsTombstones(t *testing.T) {
 	wantRemoved(t, c, 2)
 
 	// The damaged replica had compacted one record further.
-	read := &wire.ReplicaReadRequest{ID: p.ID(), To: 5, Cleaned: 5}
-	h.Want(wire.CodeBusy, h.Call(h.Set.ServePeer, read, new(wire.ReplicaReadResponse)))
+	read := &peer.ReplicaReadRequest{ID: p.ID(), To: 5, Cleaned: 5}
+	h.Want(wire.CodeBusy, h.Call(h.Set.ServePeer, read, new(peer.ReplicaReadResponse)))
 	h.Advance(time.Minute)
-	h.Must(h.Call(h.Set.ServePeer, read, new(wire.ReplicaReadResponse)))
+	h.Must(h.Call(h.Set.ServePeer, read, new(peer.ReplicaReadResponse)))
 	wantRemoved(t, c, 3) // neither the tombstone nor other=new
 
 	hold("off")

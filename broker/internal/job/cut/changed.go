@@ -5,9 +5,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // noteMetadata tells the feed of changes that no replica has to show: a leader that has not begun
@@ -28,10 +28,10 @@ func (s *Service) noteMetadata(image *coord.Image) {
 }
 
 // changedSince returns the share's topics whose logs may have changed here, and the feed's position.
-func (h *share) changedSince(at brokerapi.FeedPosition) ([]wire.TopicID, brokerapi.FeedPosition) {
-	resp := h.s.Coordinators.Changes.Since(&brokerapi.ChangesRequest{Feed: at.Feed, Position: at.Position, Records: true})
+func (h *share) changedSince(at peer.FeedPosition) ([]wire.TopicID, peer.FeedPosition) {
+	resp := h.s.Coordinators.Changes.Since(&peer.ChangesRequest{Feed: at.Feed, Position: at.Position, Records: true})
 	topics := slices.DeleteFunc(resp.Topics, func(id wire.TopicID) bool { return !h.topics.Has(id) })
-	return topics, brokerapi.FeedPosition{Feed: resp.Feed, Position: resp.Position}
+	return topics, peer.FeedPosition{Feed: resp.Feed, Position: resp.Position}
 }
 
 // unsurveyed returns the partitions of some topics that this broker leads, and the share lacks.

@@ -10,8 +10,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Actions are the released actions of a wire.MirrorCutRequest that a source serves.
@@ -73,9 +73,9 @@ type Response struct {
 
 // A Cursor says up to where a Follower knows the source's changes. Any of its brokers can continue from it.
 type Cursor struct {
-	Terms  []byte                                 // under which the groups were chosen
-	Logs   map[wire.NodeID]brokerapi.FeedPosition // by leader
-	Groups map[int32]group.SnapshotMark           // by shard
+	Terms  []byte                            // under which the groups were chosen
+	Logs   map[wire.NodeID]peer.FeedPosition // by leader
+	Groups map[int32]group.SnapshotMark      // by shard
 }
 
 // An Increment makes a Response the difference from the cut of the request's Cursor.

@@ -4,8 +4,8 @@ import (
 	"crypto/sha256"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Hash identifies a part by its bytes.
@@ -100,6 +100,6 @@ type UntakenPart struct {
 // A CancelPart has the tombstones from a partition of a delay topic that the source had not applied yet.
 type CancelPart struct {
 	Header
-	Request brokerapi.CancelInShardRequest // its Keys, Via, Partition, Below and Grown
-	Keeper  int32                          // the shard that keeps forwarded tombstones; it only tells their parts apart
+	Request peer.CancelInShardRequest // its Keys, Via, Partition, Below and Grown
+	Keeper  int32                     // the shard that keeps forwarded tombstones; it only tells their parts apart
 }

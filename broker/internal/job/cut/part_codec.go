@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 type kind uint8
@@ -37,7 +37,7 @@ type record struct {
 	Offsets          []wire.GroupOffset
 	Spans, Releasing []delay.Span
 	Untaken          []wire.MovedDelay
-	Cancelled        []brokerapi.CancelledKey
+	Cancelled        []wire.CancelledKey
 }
 
 // Encode returns the bytes of a part.
@@ -80,7 +80,7 @@ func (p *record) part(h Header) Part {
 	case len(p.Cancelled) == 0:
 		return &UntakenPart{h, p.Partition, p.Untaken}
 	}
-	req := brokerapi.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
+	req := peer.CancelInShardRequest{Keys: p.Cancelled, Via: p.Name, Partition: p.Partition, Below: p.Below, Grown: p.Grown}
 	return &CancelPart{h, req, p.Shard}
 }
 
@@ -140,7 +140,7 @@ func (p *record) appendCancellations(b []byte) []byte {
 	for _, s := range spans {
 		b = wire.AppendString(b, string(s.Holes))
 	}
-	return appendList(wire.AppendBool(AppendInts(b, p.Below), p.Grown), p.Cancelled, func(b []byte, k brokerapi.CancelledKey) []byte {
+	return appendList(wire.AppendBool(AppendInts(b, p.Below), p.Grown), p.Cancelled, func(b []byte, k wire.CancelledKey) []byte {
 		return AppendInts(wire.AppendBytes(b, k.Key), k.Time)
 	})
 }
@@ -152,7 +152,7 @@ func (p *record) readCancellations(r *wire.Reader) {
 		}
 	}
 	p.Below, p.Grown = r.Varint(), r.Bool()
-	p.Cancelled = readList(r, func() brokerapi.CancelledKey { return brokerapi.CancelledKey{Key: r.Bytes(), Time: r.Varint()} })
+	p.Cancelled = readList(r, func() wire.CancelledKey { return wire.CancelledKey{Key: r.Bytes(), Time: r.Varint()} })
 }
 
 // readHeading reads the kind, the topic and the name, which suffice to filter encoded parts.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 var fullPart = record{
@@ -41,8 +41,8 @@ func TestPartEncoding(t *testing.T) {
 	f(&GroupPart{Group: "g", Offsets: fullPart.Offsets}, "04ffffffffffffffffff01016700000000000000000000020e0101ff000000")
 	f(&PendingPart{Partition: 3, Shard: 4, Lineage: -5, Staged: true, Spans: fullPart.Spans, Releasing: []delay.Span{{Page: 8, Count: 1, Holes: "\x20\x00\xff"}}}, "06ffffffffffffffffff01000000000001000608090000021012140102100002000000032000ff000000")
 	f(&UntakenPart{Partition: 3, Records: fullPart.Untaken}, "08ffffffffffffffffff01000000000000000600000000000002161804626f64790473686f70056c61746572")
-	keys := []brokerapi.CancelledKey{{Key: []byte("k"), Time: -13}}
-	f(&CancelPart{Keeper: 4, Request: brokerapi.CancelInShardRequest{Keys: keys, Via: "later", Partition: 3, Below: 14, Grown: true}}, "08ffffffffffffffffff01056c6174657200000000000006080000000000001c0102016b19")
+	keys := []wire.CancelledKey{{Key: []byte("k"), Time: -13}}
+	f(&CancelPart{Keeper: 4, Request: peer.CancelInShardRequest{Keys: keys, Via: "later", Partition: 3, Below: 14, Grown: true}}, "08ffffffffffffffffff01056c6174657200000000000006080000000000001c0102016b19")
 }
 
 func TestMalformedParts(t *testing.T) {
@@ -84,7 +84,7 @@ func TestOnlyChangedPartsTravel(t *testing.T) {
 func TestCancellationsFollowWhatOlderVersionsRead(t *testing.T) {
 	r := fullPart
 	r.Releasing = []delay.Span{{Page: 8, Count: 1, Holes: "\x20\x00\xff"}}
-	r.Cancelled, r.Below, r.Grown = []brokerapi.CancelledKey{{Key: []byte("k"), Time: -13}}, 14, true
+	r.Cancelled, r.Below, r.Grown = []wire.CancelledKey{{Key: []byte("k"), Time: -13}}, 14, true
 	if !bytes.HasPrefix(r.encode(), fullPart.encode()) {
 		t.Fatalf("%x does not begin with %x", r.encode(), fullPart.encode())
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -47,11 +48,11 @@ func play(t *testing.T, transcript string) {
 	s.service = New(Config{Node: h.Node, Data: data, Coordinators: s.set, Work: h.Work, NewID: h.NewID})
 	h.Attach(func(*coord.Image) { s.set.Refresh() }, node.Handlers{
 		wire.APIMirrorCut: func(c *rpc.Call) { s.waiting = c },
-		wire.APIJoinTxn: handle(func(req *wire.JoinTxnRequest, reply func(wire.Message, error)) {
-			s.set.Txns.Join(*req, func(resp wire.JoinTxnResponse, err error) { reply(&resp, err) })
+		peer.APIJoinTxn: handle(func(req *peer.JoinTxnRequest, reply func(wire.Message, error)) {
+			s.set.Txns.Join(*req, func(resp peer.JoinTxnResponse, err error) { reply(&resp, err) })
 		}),
-		wire.APIRelease:      handle(s.set.Delays.Release),
-		wire.APIWriteMarkers: handle(s.writeMarkers),
+		peer.APIRelease:      handle(s.set.Delays.Release),
+		peer.APIWriteMarkers: handle(s.writeMarkers),
 	})
 	for _, id := range coordinatorTopics {
 		h.Must(h.Submit(coord.CreateInternalTopic{ID: id, Partitions: 1}))
@@ -86,9 +87,9 @@ func handle[R any, P interface {
 	}
 }
 
-func (s *source) writeMarkers(req *wire.WriteMarkersRequest, reply func(wire.Message, error)) {
+func (s *source) writeMarkers(req *peer.WriteMarkersRequest, reply func(wire.Message, error)) {
 	s.set.Txns.Participant.WriteMarkers(req.Marker, req.Partitions, func(marked []wire.PartitionID) {
-		reply(&wire.WriteMarkersResponse{Done: marked}, nil)
+		reply(&peer.WriteMarkersResponse{Done: marked}, nil)
 	})
 }
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // scopeLifetime is how long a leader keeps a scope's topics without a cut that uses them.
@@ -28,7 +28,7 @@ type scope struct {
 	ID, From wire.UUID      `json:",omitzero"`
 	Removed  []wire.TopicID `json:",omitempty"`
 	// The leader reports its changes since these positions, and all of the topics in Unknown.
-	Logs    brokerapi.FeedPosition       `json:",omitzero"`
+	Logs    peer.FeedPosition            `json:",omitzero"`
 	Offsets map[int32]group.SnapshotMark `json:",omitempty"`
 	Unknown []wire.TopicID               `json:",omitempty"`
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/broker/internal/coordinator/txn"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -55,12 +55,12 @@ type findings struct {
 	Unavailable []wire.TopicID  `json:",omitempty"` // may repeat, and have delay topics
 
 	// Only to the driver.
-	NoScope     bool                                   `json:",omitzero"`  // the survey must be repeated without scope.From
-	Logs        map[wire.NodeID]brokerapi.FeedPosition `json:",omitempty"` // see Cursor
-	Offsets     map[int32]group.SnapshotMark           `json:",omitempty"`
-	WholeShards []int32                                `json:",omitempty"`
-	Marks       map[int32]txn.Mark                     `json:",omitempty"`
-	Ties        []txn.Tie                              `json:",omitempty"`
+	NoScope     bool                              `json:",omitzero"`  // the survey must be repeated without scope.From
+	Logs        map[wire.NodeID]peer.FeedPosition `json:",omitempty"` // see Cursor
+	Offsets     map[int32]group.SnapshotMark      `json:",omitempty"`
+	WholeShards []int32                           `json:",omitempty"`
+	Marks       map[int32]txn.Mark                `json:",omitempty"`
+	Ties        []txn.Tie                         `json:",omitempty"`
 }
 
 // add leaves out NoScope.
@@ -94,7 +94,7 @@ type share struct {
 	partitions []*partition             // likewise, of users' topics that may have changed; grouped by topic
 	byID       map[wire.PartitionID]*partition
 
-	surveyed     brokerapi.FeedPosition
+	surveyed     peer.FeedPosition
 	parts        []Part // of groups and delays
 	found        findings
 	unreplicated atomic.Int32 // snapshots of delay shards, and marks
@@ -188,7 +188,7 @@ func (s *Service) survey(co *task.Coro, o order) (findings, error) {
 		}
 	}
 	s.shares[o.Token] = h
-	return findings{Unavailable: h.unavailable, Logs: map[wire.NodeID]brokerapi.FeedPosition{s.Node.ID(): at}}, nil
+	return findings{Unavailable: h.unavailable, Logs: map[wire.NodeID]peer.FeedPosition{s.Node.ID(): at}}, nil
 }
 
 func (h *share) add(l leadership) error {

@@ -6,10 +6,10 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const scanLifetime = 10 * time.Minute // without a cut that uses it
@@ -31,7 +31,7 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 	b.From = max(b.From, p.at.Start)
 	untaken, err := h.readBacklog(co, p, b)
 	for _, keys := range untaken.Cancelled {
-		req := brokerapi.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Partition: b.Source.Partition, Below: b.FirstSerial, Grown: b.Grown}
+		req := peer.CancelInShardRequest{Keys: keys, Via: b.Writer.Via, Partition: b.Source.Partition, Below: b.FirstSerial, Grown: b.Grown}
 		h.parts = append(h.parts, &CancelPart{Header{Topic: b.Target}, req, 0})
 	}
 	for _, records := range untaken.Records {
@@ -43,7 +43,7 @@ func (h *share) noteUntaken(co *task.Coro, b delay.Backlog) error {
 // noteKept adds the tombstones that a shard keeps for the untaken records of other partitions than theirs.
 func (h *share) noteKept(shard int32, kept []delay.Forwarded) {
 	for _, f := range kept {
-		req := brokerapi.CancelInShardRequest{Keys: f.Keys, Via: f.Via, Partition: f.Source.Partition, Below: math.MinInt64 + delay.MoveShift, Grown: true}
+		req := peer.CancelInShardRequest{Keys: f.Keys, Via: f.Via, Partition: f.Source.Partition, Below: math.MinInt64 + delay.MoveShift, Grown: true}
 		h.parts = append(h.parts, &CancelPart{Header{Topic: f.Target}, req, shard})
 	}
 }

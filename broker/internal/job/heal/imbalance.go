@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/balance"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -109,8 +110,8 @@ func (h *Healer) checkBalance(image *coord.Image, now time.Duration) {
 	}
 	var mu sync.Mutex
 	nodes, measured := h.Node.LiveNodes(image), disks{}
-	h.Node.Broadcast(nodes, &wire.NodeStatusRequest{}, func(i int, resp wire.Message, err error) {
-		if status, ok := resp.(*wire.NodeStatusResponse); ok && err == nil {
+	h.Node.Broadcast(nodes, &peer.NodeStatusRequest{}, func(i int, resp wire.Message, err error) {
+		if status, ok := resp.(*peer.NodeStatusResponse); ok && err == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			measured[nodes[i]] = slices.Clone(status.Dirs)

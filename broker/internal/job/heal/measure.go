@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/balance"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // trafficWindow leaves a broker time to respond before a broadcast gives up on it.
@@ -24,9 +25,9 @@ func (h *Healer) measure(p *plan) {
 	var mu sync.Mutex
 	nodes, ids := h.Node.LiveNodes(p.image), slices.Concat(p.wanted, p.arriving)
 	requests := []wire.Message{
-		&wire.BrokerHeartbeatRequest{},
-		&wire.NodeStatusRequest{},
-		&wire.NodeStatusRequest{Partitions: ids},
+		&peer.BrokerHeartbeatRequest{},
+		&peer.NodeStatusRequest{},
+		&peer.NodeStatusRequest{Partitions: ids},
 		manageapi.Request(manageapi.Measure, manageapi.MeasureRequest{WindowMillis: trafficWindow.Milliseconds()}),
 	}
 	unmeasured := len(nodes)
@@ -45,12 +46,12 @@ func (h *Healer) measure(p *plan) {
 		mu.Lock()
 		defer mu.Unlock()
 		switch r := resp.(type) {
-		case *wire.BrokerHeartbeatResponse:
+		case *peer.BrokerHeartbeatResponse:
 			p.space[nodes[i]] = headroom(r.Dirs, h.DiskWarn)
 			for _, dir := range r.Dirs {
 				p.capacity[nodes[i]] += dir.Total
 			}
-		case *wire.NodeStatusResponse:
+		case *peer.NodeStatusResponse:
 			p.addSizes(nodes[i], ids, r)
 		case *wire.ManageResponse:
 			var activity manageapi.Activity
@@ -66,7 +67,7 @@ func (h *Healer) measure(p *plan) {
 }
 
 // addSizes takes a broker's response about its directories, or about the partitions ids.
-func (p *plan) addSizes(from wire.NodeID, ids []wire.PartitionID, r *wire.NodeStatusResponse) {
+func (p *plan) addSizes(from wire.NodeID, ids []wire.PartitionID, r *peer.NodeStatusResponse) {
 	for _, dir := range r.Dirs {
 		p.stored[from] += dir.Bytes
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/balance"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -225,10 +226,10 @@ func (p *plan) outdated(image *coord.Image, moves []coord.Move) bool {
 
 // headroom returns the bytes that a broker can take before it reaches a percentage of
 // use. The controller prefers the directory with the most free space.
-func headroom(dirs []wire.DirReport, percent int) int64 {
+func headroom(dirs []peer.DirReport, percent int) int64 {
 	if len(dirs) == 0 {
 		return 0
 	}
-	d := slices.MaxFunc(dirs, func(a, b wire.DirReport) int { return cmp.Compare(a.Free, b.Free) })
+	d := slices.MaxFunc(dirs, func(a, b peer.DirReport) int { return cmp.Compare(a.Free, b.Free) })
 	return d.Free - d.Total/100*int64(100-percent)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestFailureSaysWhetherToCheck(t *testing.T) {
@@ -56,7 +57,7 @@ func (n *scriptedNode) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Mes
 		call.ReplyError(outcome)
 		return
 	}
-	call.Reply(r.API.NewResponse())
+	call.Reply(peer.NewResponse(r.API))
 }
 
 // TestRefusalAfterAnEffect runs an action of two steps, whose last attempt is refused.

@@ -3,7 +3,6 @@ package console
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/groupwhy"
 	"github.com/teralog/teralog/wire"
@@ -12,12 +11,12 @@ import (
 const maxReasons = 5 // of one kind
 
 // backlogWarnings returns none after a failure, since the page has more to show and asks again.
-func backlogWarnings(q *Query, topics ...string) []brokerapi.BacklogWarning {
-	resp, err := q.ops.Serve(&brokerapi.CheckBacklogsRequest{Topics: topics})
+func backlogWarnings(q *Query, topics ...string) []wire.BacklogWarning {
+	resp, err := q.ops.Serve(&wire.CheckBacklogsRequest{Topics: topics})
 	if err != nil {
 		return nil
 	}
-	return resp.(*brokerapi.CheckBacklogsResponse).Warnings
+	return resp.(*wire.CheckBacklogsResponse).Warnings
 }
 
 // topicWarnings returns what `teralog topic describe` prints below its tables.

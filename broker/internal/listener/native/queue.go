@@ -8,7 +8,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -97,7 +96,7 @@ func queueError(err error) error {
 }
 
 func (s *Server) queueFetch(c *rpc.Call) {
-	var req brokerapi.QueueFetchRequest
+	var req wire.QueueFetchRequest
 	err := c.Decode(&req)
 	if err == nil {
 		err = s.maybeOpenQueue(s.session(c), &req)
@@ -108,7 +107,7 @@ func (s *Server) queueFetch(c *rpc.Call) {
 	}
 	fetch := &share.Request{
 		Add: req.Add, Forget: req.Forget, Reclaim: req.Reclaim, MaxWait: time.Duration(req.MaxWaitMillis) * time.Millisecond,
-		MaxRecords: int(min(req.MaxRecords, brokerapi.MaxQueueRecords)), MaxBytes: queueFetchBytes, Concurrent: true,
+		MaxRecords: int(min(req.MaxRecords, wire.MaxQueueRecords)), MaxBytes: queueFetchBytes, Concurrent: true,
 	}
 	s.startShare(c, req.Session, fetch, func(resp *share.Response) { s.deliver(c, fetch, resp) })
 }
@@ -134,12 +133,12 @@ func (s *Server) deliver(c *rpc.Call, req *share.Request, resp *share.Response) 
 }
 
 // A splicedFetch is a response whose bytes follow as a range, since only a range reports when it has been sent.
-type splicedFetch struct{ brokerapi.QueueFetchResponse }
+type splicedFetch struct{ wire.QueueFetchResponse }
 
 func (*splicedFetch) AppendTo(dst []byte, _ wire.Version) []byte { return dst }
 
 // maybeOpenQueue replaces the connection's session if req begins a new one. The old one's locks stay, for the member to reclaim.
-func (s *Server) maybeOpenQueue(conn *session, req *brokerapi.QueueFetchRequest) error {
+func (s *Server) maybeOpenQueue(conn *session, req *wire.QueueFetchRequest) error {
 	switch q := conn.queue; {
 	case conn == &s.socketless:
 		return wire.Errorf(wire.CodeUnsupported, "a queue's worker needs a native connection")
@@ -154,7 +153,7 @@ func (s *Server) maybeOpenQueue(conn *session, req *brokerapi.QueueFetchRequest)
 }
 
 func (s *Server) queueAck(c *rpc.Call) {
-	var req brokerapi.QueueAckRequest
+	var req wire.QueueAckRequest
 	settle := &share.Request{Concurrent: true}
 	err := c.Decode(&req)
 	if err == nil {
@@ -168,25 +167,25 @@ func (s *Server) queueAck(c *rpc.Call) {
 		settle.Epoch = share.CloseEpoch
 	}
 	s.startShare(c, req.Session, settle, func(resp *share.Response) {
-		out := &brokerapi.QueueAckResponse{LockMillis: uint32(resp.Lock.Milliseconds())}
+		out := &wire.QueueAckResponse{LockMillis: uint32(resp.Lock.Milliseconds())}
 		for _, err := range resp.AckErrors {
-			out.Results = append(out.Results, brokerapi.QueueAckResult{Code: wire.CodeOf(queueError(err))})
+			out.Results = append(out.Results, wire.QueueAckResult{Code: wire.CodeOf(queueError(err))})
 		}
 		c.Reply(out)
 	})
 }
 
 var ackTypes = map[uint8][]int8{
-	brokerapi.AckAccept: {queue.Accept}, brokerapi.AckRelease: {queue.Release}, brokerapi.AckReject: {queue.Reject},
-	brokerapi.AckRenew: {queue.Renew}, brokerapi.AckGiveBack: {queue.GiveBack},
+	wire.AckAccept: {queue.Accept}, wire.AckRelease: {queue.Release}, wire.AckReject: {queue.Reject},
+	wire.AckRenew: {queue.Renew}, wire.AckGiveBack: {queue.GiveBack},
 }
 
-func parseAcks(sets []brokerapi.QueueAckSet) (all []share.Acks, _ error) {
+func parseAcks(sets []wire.QueueAckSet) (all []share.Acks, _ error) {
 	records := 0
 	for _, set := range sets {
 		records += len(set.Acks)
-		if len(set.Acks) == 0 || records > brokerapi.MaxQueueRecords {
-			return nil, wire.Errorf(wire.CodeInvalidRequest, "a set is empty, or the request has over %d records", brokerapi.MaxQueueRecords)
+		if len(set.Acks) == 0 || records > wire.MaxQueueRecords {
+			return nil, wire.Errorf(wire.CodeInvalidRequest, "a set is empty, or the request has over %d records", wire.MaxQueueRecords)
 		}
 		acks, last := make([]queue.Ack, len(set.Acks)), wire.Offset(-1)
 		for i, a := range set.Acks {

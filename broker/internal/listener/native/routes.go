@@ -4,9 +4,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -20,13 +20,13 @@ var connectionHandlers = map[wire.API]func(*Server, *rpc.Call){
 	wire.APIFetch:           (*Server).fetch,
 	wire.APIListOffsets:     (*Server).listOffsets,
 
-	brokerapi.APIQueueFetch: (*Server).queueFetch,
-	brokerapi.APIQueueAck:   (*Server).queueAck,
+	wire.APIQueueFetch: (*Server).queueFetch,
+	wire.APIQueueAck:   (*Server).queueAck,
 }
 
 // serveOperation serves all other requests of clients.
 func (s *Server) serveOperation(c *rpc.Call) {
-	req := brokerapi.NewRequest(c.API)
+	req := c.API.NewRequest()
 	if err := c.Decode(req); err != nil {
 		c.ReplyError(err)
 		return
@@ -49,7 +49,7 @@ func (s *Server) serveOperation(c *rpc.Call) {
 // PeerHandlers returns a handler for each request in ops.PeerTable.
 func (s *Server) PeerHandlers() node.Handlers {
 	own := node.Handlers{
-		wire.APIPartitionLag: s.Coordinators.Groups.Backlogs.Serve,
+		peer.APIPartitionLag: s.Coordinators.Groups.Backlogs.Serve,
 		wire.APIReadAudit:    s.flushAudit,
 		wire.APIFetch:        func(c *rpc.Call) { s.fetchAs(nil, c) },
 		wire.APIListOffsets:  func(c *rpc.Call) { s.listOffsetsAs(nil, c) },
@@ -66,7 +66,7 @@ func (s *Server) PeerHandlers() node.Handlers {
 }
 
 func (s *Server) servePeerOperation(c *rpc.Call) {
-	req := brokerapi.NewRequest(c.API)
+	req := peer.NewRequest(c.API)
 	if err := c.Decode(req); err != nil {
 		c.ReplyError(err)
 		return

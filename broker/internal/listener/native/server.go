@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/auth"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -103,7 +102,7 @@ func trafficOf(api wire.API) admission.Traffic {
 	switch api {
 	case wire.APIProduce, wire.APISchedule:
 		return admission.Writes
-	case wire.APIFetch, brokerapi.APIQueueFetch:
+	case wire.APIFetch, wire.APIQueueFetch:
 		return admission.Reads
 	}
 	return admission.Control

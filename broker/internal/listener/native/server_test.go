@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -36,7 +37,9 @@ func newRig(t *testing.T, limits admission.Config) rig {
 	return rig{h, NewServer(c, new(rpc.Server)), h.Create("t")}
 }
 
-func (r rig) call(req wire.Message) error { return r.Call(r.s.ServeCall, req, req.API().NewResponse()) }
+func (r rig) call(req wire.Message) error {
+	return r.Call(r.s.ServeCall, req, peer.NewResponse(req.API()))
+}
 
 func (r rig) fetchRequest() *wire.FetchRequest {
 	at := wire.FetchPartition{Topic: r.p.ID().Topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
@@ -54,7 +57,7 @@ func TestMalformedRequestReachesNoService(t *testing.T) {
 	for _, handlers := range []node.Handlers{clients, peers} {
 		for api, serve := range handlers {
 			err := r.Wait(func(done func(error)) {
-				serve(rpc.NewCall(api, 0, []byte{0xff}, func(frame []byte, _ []wire.FileRange) { done(rpc.DecodeResponse(frame, api.NewResponse(), 0)) }))
+				serve(rpc.NewCall(api, 0, []byte{0xff}, func(frame []byte, _ []wire.FileRange) { done(rpc.DecodeResponse(frame, peer.NewResponse(api), 0)) }))
 			})
 			if err == nil {
 				t.Errorf("%v accepts a malformed body", api)
@@ -68,7 +71,7 @@ func TestClientsCannotActAsBrokers(t *testing.T) {
 	req := r.fetchRequest()
 	req.Replica = 2
 	r.Want(wire.CodeUnsupported, r.call(req))
-	r.Want(wire.CodeUnsupported, r.call(&wire.WriteMarkersRequest{}))
+	r.Want(wire.CodeUnsupported, r.call(&peer.WriteMarkersRequest{}))
 }
 
 func TestFetchHasTheRightsOfItsListener(t *testing.T) {
@@ -151,7 +154,7 @@ func TestConnectionRequestsAreRefusedElsewhere(t *testing.T) {
 	r := newRig(t, admission.Config{})
 	for api := range connectionHandlers {
 		r.Want(wire.CodeUnsupported, r.Wait(func(done func(error)) {
-			r.s.Services.Serve(nil, api.NewRequest(), func(_ wire.Message, err error) { done(err) })
+			r.s.Services.Serve(nil, peer.NewRequest(api), func(_ wire.Message, err error) { done(err) })
 		}))
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -39,7 +38,7 @@ func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, 
 
 // changingAPIs are the requests by which actions change something.
 var changingAPIs = []wire.API{
-	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, brokerapi.APICancelKeys,
+	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, wire.APICancelKeys,
 	wire.APICreateTopic, wire.APIAlterTopic, wire.APIOffsetCommit, wire.APIEndTxn,
 }
 

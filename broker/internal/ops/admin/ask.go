@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // AskAll sends every broker a request that takes it about the given time. It then passes the
@@ -31,7 +31,7 @@ func (s *Service) AskAll(req wire.Message, takes time.Duration, take func(wire.M
 		done(missing)
 	})
 	for i, node := range nodes {
-		resp := brokerapi.NewResponse(req.API())
+		resp := peer.NewResponse(req.API())
 		s.askWithin(takes+statusTimeout, image, node, req, resp, func(err error) {
 			if err == nil {
 				responses[i] = resp

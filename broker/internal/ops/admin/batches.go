@@ -5,19 +5,18 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
 // maxHeaderReads bounds the work of one request. A batch may take three reads: its
 // own, that of a marker after it, and that of an older batch which does not count.
-const maxHeaderReads = 3 * brokerapi.MaxRecentBatches
+const maxHeaderReads = 3 * wire.MaxRecentBatches
 
 // RecentBatches lists the newest batches of a topic in the partitions that this broker leads.
 // It reads their headers from the logs, so that appends keep no statistics for it.
-func (l *Logs) RecentBatches(_ *admission.Caller, req *brokerapi.RecentBatchesRequest, reply func(wire.Message, error)) {
-	read := func() { reply(&brokerapi.RecentBatchesResponse{Batches: newestBatches(l.ledTails(req.Topic))}, nil) }
+func (l *Logs) RecentBatches(_ *admission.Caller, req *wire.RecentBatchesRequest, reply func(wire.Message, error)) {
+	read := func() { reply(&wire.RecentBatchesResponse{Batches: newestBatches(l.ledTails(req.Topic))}, nil) }
 	if !l.Reads.Submit(read, func() { reply(nil, wire.CodeInternal) }) {
 		reply(nil, wire.CodeBusy)
 	}
@@ -76,17 +75,17 @@ func (t *tail) step() bool {
 
 // newestBatches merges the tails by append time, newest first. A busy partition thus weighs
 // more than an idle one, and the number of reads does not grow with the partitions.
-func newestBatches(tails []tail) (batches []brokerapi.RecentBatch) {
+func newestBatches(tails []tail) (batches []wire.RecentBatch) {
 	byTime := func(a, b tail) int { return cmp.Compare(a.appendTime, b.appendTime) }
 	slices.SortStableFunc(tails, byTime)
 	for range maxHeaderReads {
-		if len(tails) == 0 || len(batches) == brokerapi.MaxRecentBatches {
+		if len(tails) == 0 || len(batches) == wire.MaxRecentBatches {
 			break
 		}
 		newest := tails[len(tails)-1]
 		tails = tails[:len(tails)-1]
 		if newest.records > 0 {
-			batches = append(batches, brokerapi.RecentBatch{AppendTime: newest.appendTime, Records: newest.records})
+			batches = append(batches, wire.RecentBatch{AppendTime: newest.appendTime, Records: newest.records})
 		}
 		if newest.step() {
 			// It goes after the tails of the same time, which would otherwise all be read before its batch counts.

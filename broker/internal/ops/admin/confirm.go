@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // governedByMinRacks returns the topics whose min.insync.racks cmd has set or unset. It does
@@ -98,7 +99,7 @@ func (s *Topics) awaitReplicas(image *coord.Image, topics []*coord.Topic, done f
 	}
 	nodes = slices.Compact(slices.Sorted(slices.Values(nodes)))
 	errs := make([]error, len(nodes))
-	req := &wire.DescribeReplicasRequest{Index: image.Version()}
+	req := &peer.DescribeReplicasRequest{Index: image.Version()}
 	stopped := s.Node.Now().Mono + node.IsolationDelay
 	s.Node.Broadcast(nodes, req, func(i int, _ wire.Message, err error) { errs[i] = err }, func() {
 		if cmp.Or(errs...) == nil {
@@ -132,7 +133,7 @@ func (s *Topics) confirm(image *coord.Image, key string, topics []*coord.Topic, 
 		return
 	}
 	errs := make([]error, len(leaders))
-	s.Node.Broadcast(leaders, &wire.DescribeReplicasRequest{Index: image.Version()}, func(i int, _ wire.Message, err error) {
+	s.Node.Broadcast(leaders, &peer.DescribeReplicasRequest{Index: image.Version()}, func(i int, _ wire.Message, err error) {
 		if err != nil {
 			errs[i] = wire.Errorf(wire.CodeTimeout, pending+"node %d has not confirmed it; repeat the change", key, leaders[i])
 		}

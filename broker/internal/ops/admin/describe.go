@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/kafkaconfig"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // describeTimeout bounds the wait for another broker's figures.
@@ -106,7 +107,7 @@ func (s *Topics) describePartitions(image *coord.Image, ids []wire.PartitionID, 
 	responded := work.Countdown(len(byLeader)+1, func() { done(all) })
 	defer responded()
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		req, resp := &wire.DescribeReplicasRequest{Index: image.Version()}, new(wire.DescribeReplicasResponse)
+		req, resp := &peer.DescribeReplicasRequest{Index: image.Version()}, new(peer.DescribeReplicasResponse)
 		for _, i := range byLeader[leader] {
 			req.Partitions = append(req.Partitions, ids[i])
 		}

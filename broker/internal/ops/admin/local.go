@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Local serves other brokers' questions about this one. Set its fields before use. Its
@@ -33,9 +34,9 @@ func (l *Local) Health(_ *wire.HealthRequest, reply func(wire.Message, error)) {
 }
 
 // Status describes the requested replicas, or the broker if the request names none.
-func (l *Local) Status(req *wire.NodeStatusRequest, reply func(wire.Message, error)) {
+func (l *Local) Status(req *peer.NodeStatusRequest, reply func(wire.Message, error)) {
 	respondFrom(l.StatusQueue, reply, func() wire.Message {
-		resp := new(wire.NodeStatusResponse)
+		resp := new(peer.NodeStatusResponse)
 		for _, id := range req.Partitions {
 			resp.Replicas = append(resp.Replicas, l.Replica(id))
 		}

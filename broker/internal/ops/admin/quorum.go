@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Quorum describes the replication of the metadata log.
@@ -36,13 +37,13 @@ func (s *Service) Quorum(done func(*Quorum, error)) {
 		responded := work.Countdown(len(brokers)+1, func() { done(q, nil) })
 		defer responded()
 		for n, b := range brokers {
-			m, resp := &q.Members[n], new(wire.BrokerHeartbeatResponse)
+			m, resp := &q.Members[n], new(peer.BrokerHeartbeatResponse)
 			*m = QuorumMember{b.Node, slices.Contains(c.Voters(), b.Node), q.End}
 			if b.Node == q.Leader || b.Node == s.Node.ID() {
 				responded()
 				continue
 			}
-			s.ask(image, b.Node, &wire.BrokerHeartbeatRequest{}, resp, func(err error) {
+			s.ask(image, b.Node, &peer.BrokerHeartbeatRequest{}, resp, func(err error) {
 				if m.End = -1; err == nil {
 					m.End = min(resp.Applied+1, q.End)
 				}

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Service serves the requests about brokers and placement. Its methods are safe for
@@ -24,8 +25,8 @@ const statusTimeout = 2 * time.Second
 // A query is a request to one broker and its outcome.
 type query struct {
 	node     wire.NodeID
-	request  wire.NodeStatusRequest
-	response wire.NodeStatusResponse
+	request  peer.NodeStatusRequest
+	response peer.NodeStatusResponse
 	err      error
 
 	withFindings bool
@@ -54,7 +55,7 @@ func (s *Service) gather(image *coord.Image, queries []*query, done func()) {
 				finished()
 			})
 		}
-		status := new(wire.NodeStatusResponse)
+		status := new(peer.NodeStatusResponse)
 		s.ask(image, q.node, &q.request, status, func(err error) {
 			if q.err = err; err == nil {
 				q.response = *status

@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestReadiness(t *testing.T) {
@@ -47,7 +47,7 @@ func TestDiskAtItsWatermarkIsUnwritable(t *testing.T) {
 		h.FS.SetCapacity((total - free) * 100 / int64(c.percent))
 		m.Admission.PollDisk(h.Dirs[1])
 		m.Check()
-		var heartbeat wire.BrokerHeartbeatResponse
+		var heartbeat peer.BrokerHeartbeatResponse
 		if h.Node.Detector().Report(&heartbeat); len(heartbeat.Unwritable) != c.unwritable {
 			t.Fatalf("at %d %% the heartbeat names %v", c.percent, heartbeat.Unwritable)
 		}

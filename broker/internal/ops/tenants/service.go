@@ -13,10 +13,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/ops/admin"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/syncmap"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The pause between rounds grows with their cost.
@@ -154,7 +154,7 @@ func (s *Service) sizesOf(id wire.TopicID) map[int32]int64 {
 // measure brings topics up to date in the ledger, and returns the pause that pays for it.
 func (s *Service) measure(co *task.Coro, d *directory, image *coord.Image, topics []wire.TopicID) (pause time.Duration) {
 	l := &s.ledger
-	var req brokerapi.SizesRequest
+	var req peer.SizesRequest
 	for _, id := range topics {
 		t := image.TopicByID(id)
 		if d.account(t) == nil {
@@ -203,10 +203,10 @@ func (s *Service) purgeFull(full map[*account]bool, image *coord.Image) {
 }
 
 // ask returns the brokers' responses, and how many that may lead gave none.
-func (s *Service) ask(co *task.Coro, req brokerapi.SizesRequest) (responses []brokerapi.SizesResponse, silent int64) {
+func (s *Service) ask(co *task.Coro, req peer.SizesRequest) (responses []peer.SizesResponse, silent int64) {
 	var missing []wire.NodeID
 	take := func(resp wire.Message) error {
-		responses = append(responses, *resp.(*brokerapi.SizesResponse))
+		responses = append(responses, *resp.(*peer.SizesResponse))
 		return nil
 	}
 	co.Wait(func(done func(error)) {

@@ -4,13 +4,13 @@ import (
 	"maps"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Sizes returns the sizes of the parts that this broker leads, and those that it has heard of.
-func (s *Service) Sizes(req *brokerapi.SizesRequest) *brokerapi.SizesResponse {
-	resp := brokerapi.SizesResponse{Led: brokerapi.TopicSizes{}, Recalled: brokerapi.TopicSizes{}}
+func (s *Service) Sizes(req *peer.SizesRequest) *peer.SizesResponse {
+	resp := peer.SizesResponse{Led: peer.TopicSizes{}, Recalled: peer.TopicSizes{}}
 	image, delayed := s.node.Image(), s.delays.Sizes()
 	for _, id := range req.Topics {
 		if t := image.TopicByID(id); t != nil {
@@ -49,7 +49,7 @@ func (s *Service) led(t *coord.Topic, delayed map[int32]map[wire.TopicID]int64) 
 }
 
 // merge returns the sizes of a topic after a round. During a failover, a part can have two reports or none.
-func merge(id wire.TopicID, old map[int32]int64, responses []brokerapi.SizesResponse) map[int32]int64 {
+func merge(id wire.TopicID, old map[int32]int64, responses []peer.SizesResponse) map[int32]int64 {
 	sizes, led := map[int32]int64{}, map[int32]int64{}
 	for _, r := range responses {
 		for part, bytes := range r.Recalled[id] {

@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // The files of a batch are either complete or prefixes of its log, and a commit of any ends the
@@ -31,17 +31,17 @@ const (
 )
 
 // FindCopy serves another broker's request.
-func (t *Trail) FindCopy(req *brokerapi.FindAuditRequest, reply func(wire.Message, error)) {
+func (t *Trail) FindCopy(req *peer.FindAuditRequest, reply func(wire.Message, error)) {
 	id, first, size := copyID{req.Origin, batchID{req.Stream, req.Number}}, req.First, req.Size
 	if id.origin == t.Node {
-		reply(&brokerapi.FindAuditResponse{Wait: t.willCommit(id.batchID)}, nil)
+		reply(&peer.FindAuditResponse{Wait: t.willCommit(id.batchID)}, nil)
 		return
 	}
 	s := &t.copies
 	s.run(s.queue, func(err error) { reply(nil, err) }, func() error {
 		earliest, _ := s.search(copyID{id.origin, batchID{id.stream, first}})
 		i, ok := s.search(id)
-		resp := &brokerapi.FindAuditResponse{Wait: earliest < i}
+		resp := &peer.FindAuditResponse{Wait: earliest < i}
 		if !ok || size < 0 {
 			reply(resp, nil)
 			return nil
@@ -103,7 +103,7 @@ func (c collection) err() error {
 func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func(collection)) {
 	image := t.Image()
 	size, last := scanFile(t.seedOf(id.batchID), file)
-	req := brokerapi.FindAuditRequest{Origin: id.origin, Stream: id.stream, First: positionOf(image, id).number, Number: id.number, Size: size}
+	req := peer.FindAuditRequest{Origin: id.origin, Stream: id.stream, First: positionOf(image, id).number, Number: id.number, Size: size}
 	switch last {
 	case kindLine:
 		req.Size = 0
@@ -111,7 +111,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 		req.Size = -1
 	}
 	sources := t.sources(image, id.origin)
-	responses := make([]atomic.Pointer[brokerapi.FindAuditResponse], len(sources))
+	responses := make([]atomic.Pointer[peer.FindAuditResponse], len(sources))
 	finish := sync.OnceFunc(func() {
 		var c collection
 		var rest []byte
@@ -145,7 +145,7 @@ func (t *Trail) collect(id copyID, file []byte, timeout time.Duration, done func
 	}
 	answered := work.Countdown(len(sources)+1, finish)
 	for i, b := range sources {
-		resp := new(brokerapi.FindAuditResponse)
+		resp := new(peer.FindAuditResponse)
 		t.Peers.Call(b.Node, peernet.Service, new(req), resp, func(err error) {
 			if err == nil {
 				responses[i].Store(resp)

@@ -3,15 +3,15 @@ package audit
 import (
 	"bytes"
 
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // ReplaceCopy serves another broker's request. The parts of a file are collected in a temporary one.
-func (t *Trail) ReplaceCopy(req *brokerapi.ResendAuditRequest, reply func(wire.Message, error)) {
+func (t *Trail) ReplaceCopy(req *peer.ResendAuditRequest, reply func(wire.Message, error)) {
 	s, id := &t.copies, copyID{req.Origin, batchID{req.Part.Stream, req.Part.Number}}
 	offset, data, last := req.Part.Offset, bytes.Clone(req.Part.Data), req.Last
-	done := func(err error) { reply(&brokerapi.ResendAuditResponse{Incarnation: t.Incarnation}, err) }
+	done := func(err error) { reply(&peer.ResendAuditResponse{Incarnation: t.Incarnation}, err) }
 	s.run(s.queue, done, func() error {
 		c, err := t.storeTemp(id, offset, data)
 		if err != nil || c.complete || !last {

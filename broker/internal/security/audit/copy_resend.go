@@ -10,8 +10,8 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // resendBackoff lets the other batches pass one that has failed.
@@ -130,8 +130,8 @@ func (t *Trail) fileToResend(s *sealed) ([]byte, error) {
 // sendFile sends a file from an offset on, a part at a time.
 func (t *Trail) sendFile(to wire.NodeID, id batchID, file []byte, offset int, done func(process wire.UUID, err error)) {
 	end := min(offset+maxCopyRequestBytes, len(file))
-	part := brokerapi.AuditPart{Stream: id.stream, Number: id.number, Offset: int64(offset), Data: file[offset:end]}
-	req, resp := &brokerapi.ResendAuditRequest{Origin: t.Node, Part: part, Last: end == len(file)}, new(brokerapi.ResendAuditResponse)
+	part := peer.AuditPart{Stream: id.stream, Number: id.number, Offset: int64(offset), Data: file[offset:end]}
+	req, resp := &peer.ResendAuditRequest{Origin: t.Node, Part: part, Last: end == len(file)}, new(peer.ResendAuditResponse)
 	t.Peers.Call(to, peernet.Service, req, resp, func(err error) {
 		if err != nil || req.Last {
 			done(resp.Incarnation, err)

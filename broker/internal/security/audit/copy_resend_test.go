@@ -11,9 +11,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
@@ -60,11 +60,11 @@ func (p *pair) Call(_ wire.NodeID, _ peernet.Channel, req, resp wire.Message, do
 		return
 	}
 	switch req := req.(type) {
-	case *brokerapi.CopyAuditRequest:
-		p.holder.StoreCopies(req, replyInto(resp.(*brokerapi.CopyAuditResponse), done))
-	case *brokerapi.ResendAuditRequest:
+	case *peer.CopyAuditRequest:
+		p.holder.StoreCopies(req, replyInto(resp.(*peer.CopyAuditResponse), done))
+	case *peer.ResendAuditRequest:
 		p.parts++
-		p.holder.ReplaceCopy(req, replyInto(resp.(*brokerapi.ResendAuditResponse), done))
+		p.holder.ReplaceCopy(req, replyInto(resp.(*peer.ResendAuditResponse), done))
 	}
 }
 
@@ -159,8 +159,8 @@ func TestOnlyABetterFileReplacesACopy(t *testing.T) {
 	long, lines := b.log.frames, encodeLines(b.log.seed, b.lines(false))
 	f := func(offset int64, part []byte, code wire.Code, want []byte) {
 		t.Helper()
-		req := &brokerapi.ResendAuditRequest{Origin: id.origin, Part: brokerapi.AuditPart{Stream: id.stream, Offset: offset, Data: part}, Last: true}
-		h.Want(code, h.Wait(func(done func(error)) { trail.ReplaceCopy(req, replyInto(new(brokerapi.ResendAuditResponse), done)) }))
+		req := &peer.ResendAuditRequest{Origin: id.origin, Part: peer.AuditPart{Stream: id.stream, Offset: offset, Data: part}, Last: true}
+		h.Want(code, h.Wait(func(done func(error)) { trail.ReplaceCopy(req, replyInto(new(peer.ResendAuditResponse), done)) }))
 		if got, err := readFile(h.FS, trail.fileOfCopy(id)); !bytes.Equal(got, want) {
 			t.Errorf("the copy has %d bytes, want %d: %v", len(got), len(want), err)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 const (
@@ -75,7 +75,7 @@ type copyTarget struct {
 type copyCall struct {
 	to    *copyTarget
 	round int64
-	parts []brokerapi.AuditPart
+	parts []peer.AuditPart
 	logs  []*eventLog // by part
 	ends  []int64     // their sizes, which complete the round
 }
@@ -174,7 +174,7 @@ func (s *copySender) appendCall(calls []copyCall, to *copyTarget, now time.Durat
 	call, room := copyCall{to: to, round: s.round}, maxCopyRequestBytes
 	for _, l := range logs {
 		if rest := l.from(to.sizes[l]); len(rest) > 0 {
-			part := brokerapi.AuditPart{Stream: l.id.stream, Number: l.id.number, Offset: to.sizes[l], Data: rest[:min(room, len(rest))]}
+			part := peer.AuditPart{Stream: l.id.stream, Number: l.id.number, Offset: to.sizes[l], Data: rest[:min(room, len(rest))]}
 			room -= len(part.Data)
 			call.parts = append(call.parts, part)
 			call.logs = append(call.logs, l)
@@ -192,7 +192,7 @@ func (s *copySender) appendCall(calls []copyCall, to *copyTarget, now time.Durat
 	return append(calls, call)
 }
 
-func (s *copySender) answered(call copyCall, resp *brokerapi.CopyAuditResponse, err error, now time.Duration) {
+func (s *copySender) answered(call copyCall, resp *peer.CopyAuditResponse, err error, now time.Duration) {
 	to, sizes := call.to, resp.Sizes
 	to.inFlight = false
 	if err == nil && len(sizes) != len(call.parts) {
@@ -248,8 +248,8 @@ func (t *Trail) sendCopies() {
 	}
 	s.mu.Unlock()
 	for _, call := range calls {
-		resp := new(brokerapi.CopyAuditResponse)
-		t.Peers.Call(call.to.node, peernet.Audit, &brokerapi.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
+		resp := new(peer.CopyAuditResponse)
+		t.Peers.Call(call.to.node, peernet.Audit, &peer.CopyAuditRequest{Origin: t.Node, Parts: call.parts}, resp, func(err error) {
 			s.mu.Lock()
 			s.answered(call, resp, err, t.Now().Mono)
 			s.mu.Unlock()

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxCopyJobs bounds the requests that wait for the disk. Each broker sends one at a time.
@@ -129,13 +129,13 @@ func (s *copyStore) serve(queue *work.Queue, reply func(wire.Message, error), f 
 }
 
 // StoreCopies serves another broker's request.
-func (t *Trail) StoreCopies(req *brokerapi.CopyAuditRequest, reply func(wire.Message, error)) {
+func (t *Trail) StoreCopies(req *peer.CopyAuditRequest, reply func(wire.Message, error)) {
 	origin, parts := req.Origin, slices.Clone(req.Parts)
 	for i := range parts {
 		parts[i].Data = bytes.Clone(parts[i].Data)
 	}
 	t.copies.serve(t.copies.queue, reply, func() (wire.Message, error) {
-		resp := &brokerapi.CopyAuditResponse{Incarnation: t.Incarnation}
+		resp := &peer.CopyAuditResponse{Incarnation: t.Incarnation}
 		if t.copies.byOrigin[origin] >= maxCopyBytes {
 			return nil, errCopiesFull
 		}

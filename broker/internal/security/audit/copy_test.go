@@ -10,8 +10,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 func TestTargetsAreSpreadOverRacksAndBrokers(t *testing.T) {
@@ -95,7 +95,7 @@ func TestRoundWaitsForTheTargetsInSync(t *testing.T) {
 				inFlight = slices.DeleteFunc(inFlight, func(call copyCall) bool {
 					due := now >= call.to.sentAt+delays[call.to.node]
 					if due {
-						s.answered(call, &brokerapi.CopyAuditResponse{Sizes: []int64{call.parts[0].Offset + int64(len(call.parts[0].Data))}}, nil, now)
+						s.answered(call, &peer.CopyAuditResponse{Sizes: []int64{call.parts[0].Offset + int64(len(call.parts[0].Data))}}, nil, now)
 					}
 					return due
 				})
@@ -166,10 +166,10 @@ func TestStoreTakesOnlyPartsThatContinueACopy(t *testing.T) {
 	trail := newTrail(h)
 	f := func(stream string, offset int64, code wire.Code, want int64) {
 		t.Helper()
-		req := &brokerapi.CopyAuditRequest{Origin: 2, Parts: []brokerapi.AuditPart{{Stream: stream, Offset: offset, Data: []byte("abc")}}}
+		req := &peer.CopyAuditRequest{Origin: 2, Parts: []peer.AuditPart{{Stream: stream, Offset: offset, Data: []byte("abc")}}}
 		h.Want(code, h.Wait(func(done func(error)) {
 			trail.StoreCopies(req, func(resp wire.Message, err error) {
-				if err == nil && resp.(*brokerapi.CopyAuditResponse).Sizes[0] != want {
+				if err == nil && resp.(*peer.CopyAuditResponse).Sizes[0] != want {
 					t.Errorf("at offset %d: got %+v, want the size %d", offset, resp, want)
 				}
 				done(err)
@@ -216,10 +216,10 @@ func TestCopiesOfARemovedBrokerShareOneWait(t *testing.T) {
 }
 
 // peerFunc answers each FindAuditRequest at once.
-type peerFunc func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error
+type peerFunc func(to wire.NodeID, req *peer.FindAuditRequest, resp *peer.FindAuditResponse) error
 
 func (f peerFunc) Call(to wire.NodeID, _ peernet.Channel, req, resp wire.Message, done func(error)) {
-	done(f(to, req.(*brokerapi.FindAuditRequest), resp.(*brokerapi.FindAuditResponse)))
+	done(f(to, req.(*peer.FindAuditRequest), resp.(*peer.FindAuditResponse)))
 }
 
 func TestRepairWithTheLongestCopyAway(t *testing.T) {
@@ -238,7 +238,7 @@ func TestRepairWithTheLongestCopyAway(t *testing.T) {
 		register(h, 3, "")
 		trail, back := newTrail(h), h.Now().Mono+away
 		trail.Barrier = h.Node.Barrier
-		trail.Peers = peerFunc(func(to wire.NodeID, req *brokerapi.FindAuditRequest, resp *brokerapi.FindAuditResponse) error {
+		trail.Peers = peerFunc(func(to wire.NodeID, req *peer.FindAuditRequest, resp *peer.FindAuditResponse) error {
 			if to == 3 && h.Now().Mono < back {
 				return wire.CodeTimeout
 			}

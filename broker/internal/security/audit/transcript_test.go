@@ -18,10 +18,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/sim/script"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
@@ -230,12 +230,12 @@ func (tr *transcript) Call(to wire.NodeID, ch peernet.Channel, req, resp wire.Me
 		}
 	}
 	switch req := req.(type) {
-	case *brokerapi.CopyAuditRequest:
-		p.StoreCopies(req, replyInto(resp.(*brokerapi.CopyAuditResponse), report("copies")))
-	case *brokerapi.ResendAuditRequest:
-		p.ReplaceCopy(req, replyInto(resp.(*brokerapi.ResendAuditResponse), report("is resent")))
-	case *brokerapi.FindAuditRequest:
-		p.FindCopy(req, replyInto(resp.(*brokerapi.FindAuditResponse), done))
+	case *peer.CopyAuditRequest:
+		p.StoreCopies(req, replyInto(resp.(*peer.CopyAuditResponse), report("copies")))
+	case *peer.ResendAuditRequest:
+		p.ReplaceCopy(req, replyInto(resp.(*peer.ResendAuditResponse), report("is resent")))
+	case *peer.FindAuditRequest:
+		p.FindCopy(req, replyInto(resp.(*peer.FindAuditResponse), done))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Actions are the released actions of a wire.MirrorCutRequest between the brokers of a standby.
@@ -154,7 +155,7 @@ func ApplyPart(c *delay.Coordinator, target wire.PartitionID, encoded []byte, bo
 	case *cut.CancelPart:
 		c.CancelCopied(target, p.Request, fence(true), done)
 	case *cut.UntakenPart:
-		c.Import(&wire.ImportDelaysRequest{Target: target, Records: p.Records}, fence(false), func(err error) { done(false, err) })
+		c.Import(&peer.ImportDelaysRequest{Target: target, Records: p.Records}, fence(false), func(err error) { done(false, err) })
 	case *cut.PendingPart:
 		c.Activate(target, p.Spans, boundary, fence(false), done)
 	default:

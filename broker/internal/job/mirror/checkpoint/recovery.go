@@ -18,6 +18,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // lastCutWait is how long a forced promotion waits for one more cut from a source that
@@ -166,7 +167,7 @@ func (x recovery) activateParts(co *task.Coro, t recoveryTopic, on *meta.Recover
 				on.Delays -= int64(len(p.Records))
 				return nil
 			}
-			req := &wire.ImportDelaysRequest{Mirror: x.r.Name, Version: x.r.Version, Target: id, Records: p.Records}
+			req := &peer.ImportDelaysRequest{Mirror: x.r.Name, Version: x.r.Version, Target: id, Records: p.Records}
 			err = co.Wait(func(done func(error)) { x.k.s.CallCoordinator(wire.DelayCoordinator, id.String(), req, done) })
 		}
 		return host.About(fmt.Sprintf("delayed records of %s/%d", t.Topic.Name, id.Partition), err)

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/access"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A Source answers for a cluster which is, or was, being mirrored. Its methods are safe for concurrent use and do not block.
@@ -85,12 +85,12 @@ func (s *Source) finalEnd(r *wire.FetchResult) wire.Offset {
 }
 
 // ServeFinal returns the leader epochs of a sealed topic's partitions that are led here and will not grow.
-func (s *Source) ServeFinal(req *brokerapi.FinalPartitionsRequest, reply func(wire.Message, error)) {
+func (s *Source) ServeFinal(req *peer.FinalPartitionsRequest, reply func(wire.Message, error)) {
 	epochs := map[int32]wire.Epoch{}
 	for n, t := 0, s.Image().TopicByID(req.Topic); t != nil && n < len(t.States); n++ {
 		if v, _, err := s.Data.Reader(wire.PartitionID{Topic: t.ID, Partition: int32(n)}); err == nil && v.Final() {
 			epochs[int32(n)] = v.Epoch
 		}
 	}
-	reply(&brokerapi.FinalPartitionsResponse{Epochs: epochs}, nil)
+	reply(&peer.FinalPartitionsResponse{Epochs: epochs}, nil)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -90,7 +89,7 @@ func (r *Fetcher) confirmFences(to upstream.Route, all []fetched, done func()) {
 	for i := range all {
 		if f := &all[i]; f.atFence && f.fence.epoch > 0 && max(f.next.end, f.result.LogStart) >= f.result.End {
 			asked = append(asked, f)
-			req.Partitions = append(req.Partitions, brokerapi.EndProbe(f.sourceID(), f.result.Epoch, f.result.End)...)
+			req.Partitions = append(req.Partitions, wire.EndProbe(f.sourceID(), f.result.Epoch, f.result.End)...)
 		}
 	}
 	if len(asked) == 0 {
@@ -119,7 +118,7 @@ func checkEndProbes(resp *wire.MirrorFetchResponse, asked []*fetched) error {
 		return upstream.ErrOtherPartitions
 	}
 	for i, f := range asked {
-		f.unconfirmed = brokerapi.CheckEndProbe(results[i : i+1])
+		f.unconfirmed = wire.CheckEndProbe(results[i : i+1])
 	}
 	return nil
 }

@@ -4,13 +4,14 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // Metadata lets the delay coordinator read the mirrors' tables.
 type Metadata struct{}
 
 // CheckImport fails unless the mirror is still at the step that sent req.
-func (Metadata) CheckImport(image *coord.Image, req *wire.ImportDelaysRequest) error {
+func (Metadata) CheckImport(image *coord.Image, req *peer.ImportDelaysRequest) error {
 	if item, ok := image.Get(MirrorsTable, req.Mirror); !ok || item.Version != req.Version {
 		return wire.Errorf(wire.CodeBusy, "the delay coordinator has another version of the mirror")
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // awaitDrainedCut waits until the base has all that the drained source has pending. From then on
@@ -186,7 +187,7 @@ func (r *round) moveDelays(co *task.Coro, p delayedPartition) error {
 		if err != nil || len(resp.Records) == 0 {
 			return err
 		}
-		req := &wire.ImportDelaysRequest{Mirror: r.Name, Version: r.Version, Target: p.local, Records: resp.Records}
+		req := &peer.ImportDelaysRequest{Mirror: r.Name, Version: r.Version, Target: p.local, Records: resp.Records}
 		err = co.Wait(func(done func(error)) { r.CallCoordinator(wire.DelayCoordinator, p.local.String(), req, done) })
 		if err != nil {
 			return err

@@ -10,10 +10,10 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // A round waits this long for a sealed topic to become final, and then leaves it to the next.
@@ -152,8 +152,8 @@ func (t failback) checkFinal(co *task.Coro) error {
 	for n, state := range local.States {
 		epochs, asked := final[state.Leader]
 		if !asked {
-			var resp brokerapi.FinalPartitionsResponse
-			if err := t.r.CallPeer(co, state.Leader, &brokerapi.FinalPartitionsRequest{Topic: t.topic}, &resp); err != nil {
+			var resp peer.FinalPartitionsResponse
+			if err := t.r.CallPeer(co, state.Leader, &peer.FinalPartitionsRequest{Topic: t.topic}, &resp); err != nil {
 				return err
 			}
 			epochs = resp.Epochs

@@ -16,12 +16,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/api/brokerapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/build"
 	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -287,7 +287,7 @@ func (s *site) respond(req, resp wire.Message) error {
 	case *wire.AbortTxnResponse:
 		s.txn = nil
 		s.note("%s aborts", s.name)
-	case *brokerapi.FinalPartitionsResponse:
+	case *peer.FinalPartitionsResponse:
 		if s.txn == nil {
 			resp.Epochs = map[int32]wire.Epoch{0: image.Topic("orders").States[0].LeaderEpoch}
 		}

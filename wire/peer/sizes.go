@@ -1,4 +1,4 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
 
@@ -6,7 +6,7 @@ import "github.com/teralog/teralog/wire"
 // or -1-n for the topic's pending records in delay shard n.
 type TopicSizes map[wire.TopicID]map[int32]int64
 
-// A SizesRequest asks a broker for the sizes of the parts that it leads.
+// A SizesRequest asks a broker for the sizes of the parts that it leads, for quotas of stored bytes.
 //
 //wire:api 80 memory=2
 //wire:long Topics Recall

@@ -1,6 +1,10 @@
-package wire
+package peer
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // ReplicaFetchRequest is a follower's request for batches, on the peer listener.
 //
@@ -9,6 +13,11 @@ import "slices"
 // waits up to MaxWaitMillis for news, or until a later one of its session
 // displaces it. CONFLICT means that the session is gone: the follower starts a new one.
 //
+// From version 1, up to Keep earlier requests stay waiting, as credit for one response each.
+// After an OK result the leader may answer up to Ahead further tokens unasked; the Offset of
+// those results is the log end that they continue. A follower that cannot apply a result skips
+// Ahead tokens. With a Keep above 3, the leader spaces small responses by a millisecond.
+//
 //wire:api 29 versions=0-4 memory=4
 //wire:since 1 Keep Ahead
 //wire:since 3 Unthrottled
@@ -16,7 +25,7 @@ import "slices"
 //wire:since 0 Positions
 //wire:since 1 Positions[].Readers
 type ReplicaFetchRequest struct {
-	Replica       NodeID
+	Replica       wire.NodeID
 	BrokerEpoch   int64
 	CatchUp       bool   // the session is for replicas that are not near the ISR
 	Session       uint64 // rises within a broker epoch
@@ -40,22 +49,22 @@ type ReplicaFetchRequest struct {
 
 // A ReplicaPosition is a follower's state in one partition.
 type ReplicaPosition struct {
-	ID PartitionID
+	ID wire.PartitionID
 	// Token asks for one result. A position that repeats a token only reports
 	// progress. Tokens rise within a broker epoch; 0 removes the partition from
 	// the session.
 	Token          uint64
-	LeaderEpoch    Epoch // as the follower's metadata has them
+	LeaderEpoch    wire.Epoch // as the follower's metadata has them
 	PartitionEpoch int32
 
-	LastEpoch Epoch  // of the follower's last batch
-	Start     Offset // its durable log start
-	End       Offset
-	Flushed   Offset
-	Cleaned   Offset // durable end of its compacted range
+	LastEpoch wire.Epoch  // of the follower's last batch
+	Start     wire.Offset // its durable log start
+	End       wire.Offset
+	Flushed   wire.Offset
+	Cleaned   wire.Offset // durable end of its compacted range
 
 	// The values last received from the leader, which sends only changes.
-	HighWatermark, LeaderStart, CleanedByAll Offset
+	HighWatermark, LeaderStart, CleanedByAll wire.Offset
 
 	Sync    bool // only flushed records count as replicated here
 	Verify  bool // the batches at End failed their CRC: the leader must check its copy
@@ -90,9 +99,9 @@ type ReplicaFetchResponse struct {
 // applies if the follower still awaits the result for Token. It does not answer that token,
 // and the follower does not report it back.
 type ReplicaWatermark struct {
-	ID            PartitionID
+	ID            wire.PartitionID
 	Token         uint64
-	HighWatermark Offset
+	HighWatermark wire.Offset
 }
 
 // A ReplicaResult answers one token. Code selects what the follower does:
@@ -105,14 +114,14 @@ type ReplicaWatermark struct {
 //
 //wire:skip Data DeferFrom
 type ReplicaResult struct {
-	ID    PartitionID
+	ID    wire.PartitionID
 	Token uint64
-	Code  Code
+	Code  wire.Code
 
-	Start, HighWatermark, CleanedByAll Offset
+	Start, HighWatermark, CleanedByAll wire.Offset
 
-	Epoch  Epoch
-	Offset Offset
+	Epoch  wire.Epoch
+	Offset wire.Offset
 	State  []byte
 
 	// Bytes is the length of the batches. Decoding sets Data, which aliases the
@@ -122,51 +131,52 @@ type ReplicaResult struct {
 
 	// From version 2, unless 0: transactional records from this offset on count as replicated
 	// before they are flushed. The leader raises it when a commit needs them on disk.
-	DeferFrom Offset
+	DeferFrom wire.Offset
 }
 
 // ReplicaReadRequest asks any replica of a partition for intact batches, to
 // repair damage. The donor must have the batch at From under the same leader
-// epoch, which proves that both logs hold the same records there.
+// epoch, which proves that both logs hold the same records there. A donor that has
+// a newer epoch at From sends batches of that one.
 //
 //wire:api 30 versions=0-2 memory=1
 //wire:since 1 Salvage
 //wire:since 2 RewindEpoch
 type ReplicaReadRequest struct {
-	ID       PartitionID
-	From, To Offset // To is exclusive; the range lies within Epoch
-	Epoch    Epoch
-	Cleaned  Offset // the donor must have compacted at least so far
-	Salvage  bool   // from version 1: also look for intact batches inside a damaged range
+	ID       wire.PartitionID
+	From, To wire.Offset // To is exclusive; the range lies within Epoch
+	Epoch    wire.Epoch
+	Cleaned  wire.Offset // the donor must have compacted at least so far
+	Salvage  bool        // from version 1: also look for intact batches inside a damaged range
 
 	// From version 2: the leader epoch of the last failback, which the donor must have reached.
-	// Until then it may lack records that void ones have replaced.
-	RewindEpoch Epoch
+	// Until then it may lack records that void ones have replaced, and responds with BUSY.
+	RewindEpoch wire.Epoch
 }
 
 // ReplicaReadResponse holds whole batches, starting with the one that contains
 // From. Without batches, the donor has no intact copy of the range up to Next.
 type ReplicaReadResponse struct {
-	Next Offset
+	Next wire.Offset
 	Data []byte // aliases the body
 }
 
-func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
+func (m *ReplicaFetchResponse) AppendTo(dst []byte, v wire.Version) []byte {
 	if v >= 1 {
-		dst = Append32(AppendBool(dst, m.Credits), m.HeldMicros)
+		dst = wire.Append32(wire.AppendBool(dst, m.Credits), m.HeldMicros)
 	}
 	if v >= 3 {
 		dst = append(dst, m.MaxKeep)
 	}
 	if v >= 4 {
-		dst = AppendSlice(dst, m.Watermarks, (*ReplicaWatermark).append)
+		dst = wire.AppendSlice(dst, m.Watermarks, (*ReplicaWatermark).append)
 	}
-	dst = AppendSlice(dst, m.Results, (*ReplicaResult).append)
+	dst = wire.AppendSlice(dst, m.Results, (*ReplicaResult).append)
 	if v >= 2 {
 		defers := slices.ContainsFunc(m.Results, func(r ReplicaResult) bool { return r.DeferFrom != 0 })
-		dst = AppendBool(dst, defers)
+		dst = wire.AppendBool(dst, defers)
 		for i := 0; defers && i < len(m.Results); i++ {
-			dst = Append64(dst, m.Results[i].DeferFrom)
+			dst = wire.Append64(dst, m.Results[i].DeferFrom)
 		}
 	}
 	for i := range m.Results {
@@ -175,7 +185,7 @@ func (m *ReplicaFetchResponse) AppendTo(dst []byte, v Version) []byte {
 	return dst
 }
 
-func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
+func (m *ReplicaFetchResponse) Decode(r *wire.Reader, v wire.Version) {
 	if m.Credits, m.HeldMicros = false, 0; v >= 1 {
 		m.Credits, m.HeldMicros = r.Bool(), r.U32()
 	}
@@ -184,12 +194,12 @@ func (m *ReplicaFetchResponse) Decode(r *Reader, v Version) {
 	}
 	m.Fetchers = v >= 4
 	if m.Watermarks = m.Watermarks[:0]; v >= 4 {
-		m.Watermarks = ReadSlice(r, m.Watermarks, (*ReplicaWatermark).least, (*ReplicaWatermark).decode)
+		m.Watermarks = wire.ReadSlice(r, m.Watermarks, (*ReplicaWatermark).least, (*ReplicaWatermark).decode)
 	}
-	m.Results = ReadSlice(r, m.Results, (*ReplicaResult).least, (*ReplicaResult).decode)
+	m.Results = wire.ReadSlice(r, m.Results, (*ReplicaResult).least, (*ReplicaResult).decode)
 	if v >= 2 && r.Bool() {
 		for i := range m.Results {
-			m.Results[i].DeferFrom = Offset(r.I64())
+			m.Results[i].DeferFrom = wire.Offset(r.I64())
 		}
 	}
 	for i := range m.Results {

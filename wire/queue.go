@@ -1,6 +1,4 @@
-package brokerapi
-
-import "github.com/teralog/teralog/wire"
+package wire
 
 // MaxQueueRecords bounds the records of one fetch or acknowledgement, inclusive.
 const MaxQueueRecords = 1024
@@ -49,7 +47,7 @@ type QueueHeartbeatResponse struct {
 	IntervalMillis uint32
 	Rules          QueueRules
 	HasAssignment  bool
-	Assignment     []wire.PartitionID
+	Assignment     []PartitionID
 }
 
 // A QueueFetchRequest locks records of a queue at their leader. A connection has one session, which a fetch
@@ -59,8 +57,8 @@ type QueueHeartbeatResponse struct {
 //wire:long Add Forget
 type QueueFetchRequest struct {
 	Group, Member string
-	Session       uint64             // from 1
-	Add, Forget   []wire.PartitionID // changes to the session's partitions
+	Session       uint64        // from 1
+	Add, Forget   []PartitionID // changes to the session's partitions
 	MaxRecords    uint32
 	MaxWaitMillis uint32
 	Reclaim       bool // take only what the member has locked in earlier sessions
@@ -73,22 +71,22 @@ type QueueFetchResponse struct {
 	LockMillis uint32
 	IdleMillis int64 // after which the broker closes a silent connection
 	Partitions []QueuePartition
-	Reclaimed  []wire.PartitionID // with Reclaim: where nothing is left to reclaim
+	Reclaimed  []PartitionID // with Reclaim: where nothing is left to reclaim
 }
 
 // A QueuePartition is one partition's part of a fetch.
 type QueuePartition struct {
-	ID       wire.PartitionID
-	Code     wire.Code
+	ID       PartitionID
+	Code     Code
 	Redriven bool // its records are in the envelopes of the retry topic
 	Records  []QueueRecord
 }
 
 // A QueueRecord is a locked record.
 type QueueRecord struct {
-	Offset           wire.Offset // of the original
+	Offset           Offset // of the original
 	Time, AppendTime int64
-	LeaderEpoch      wire.Epoch
+	LeaderEpoch      Epoch
 	Deliveries       int32
 	Inherited        bool // the member held it in an earlier session
 	Omitted          bool // it is too large for a response, so it has no key, value or headers
@@ -96,7 +94,7 @@ type QueueRecord struct {
 	Headers          []QueueHeader
 }
 
-// A QueueHeader is a wire.Header.
+// A QueueHeader is a Header.
 type QueueHeader struct {
 	Key, Value NullableBytes
 }
@@ -141,13 +139,13 @@ type QueueAckRequest struct {
 
 // A QueueAckSet is applied as a whole or not at all.
 type QueueAckSet struct {
-	ID   wire.PartitionID
+	ID   PartitionID
 	Acks []QueueAck // ascending
 }
 
 // A QueueAck settles one record.
 type QueueAck struct {
-	Offset wire.Offset
+	Offset Offset
 	Type   uint8
 	Reason string // for its dead letter
 }
@@ -160,5 +158,5 @@ type QueueAckResponse struct {
 
 // A QueueAckResult is CONFLICT if the session does not hold one of the records, or may not renew it.
 type QueueAckResult struct {
-	Code wire.Code
+	Code Code
 }

@@ -1,8 +1,9 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
 
-// A ChangesRequest asks a broker in which topics it has seen activity since an earlier response.
+// A ChangesRequest asks a broker in which topics it has seen activity since an earlier response:
+// a change of their logs, delayed records or backlog groups.
 //
 //wire:api 82 memory=1
 type ChangesRequest struct {

@@ -1,4 +1,4 @@
-package brokerapi
+package wire
 
 // MaxRecentBatches is the number of batches over which a topic's records per batch are averaged.
 const MaxRecentBatches = 256

@@ -1,4 +1,4 @@
-package brokerapi
+package peer
 
 import (
 	"cmp"

@@ -1,8 +1,9 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
 
 // A LoadSharesRequest makes a broker the only writer of a share group's state in some partitions.
+// Their leader sends it to the group's coordinator.
 //
 //wire:api 76 memory=4
 type LoadSharesRequest struct {

@@ -1,6 +1,9 @@
-package wire
+package peer
 
-import "github.com/teralog/teralog/mem"
+import (
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
 
 // BrokerHeartbeatRequest is one broker's long poll of another. One is always
 // outstanding, so the sender notices at once when the other's process ends.
@@ -22,16 +25,16 @@ type BrokerHeartbeatRequest struct {
 //wire:since 3 HeldMicros DiskWaitMicros Stalls Delays Padding
 //wire:long Unwritable
 type BrokerHeartbeatResponse struct {
-	Incarnation UUID        // of the process
-	Applied     Offset      // the newest metadata entry its replicas reflect
-	MaxLevel    uint16      // the highest feature level it supports
-	Silent      []NodeID    // the brokers it has not heard for a session timeout
-	Dirs        []DirReport // the data directories that accept new replicas
+	Incarnation wire.UUID     // of the process
+	Applied     wire.Offset   // the newest metadata entry its replicas reflect
+	MaxLevel    uint16        // the highest feature level it supports
+	Silent      []wire.NodeID // the brokers it has not heard for a session timeout
+	Dirs        []DirReport   // the data directories that accept new replicas
 
 	// From version 1:
-	NoReplicaPort []NodeID // the brokers from which it cannot fetch replicas
-	NoClientPort  []NodeID // from a voter: the brokers with a client port that it cannot reach
-	Unwritable    []UUID   // its full or stalled data directories
+	NoReplicaPort []wire.NodeID // the brokers from which it cannot fetch replicas
+	NoClientPort  []wire.NodeID // from a voter: the brokers with a client port that it cannot reach
+	Unwritable    []wire.UUID   // its full or stalled data directories
 
 	// From version 2:
 	Clock ClockReading
@@ -46,7 +49,7 @@ type BrokerHeartbeatResponse struct {
 
 // A DirStall says for how long a directory's disk has blocked an append or completed nothing.
 type DirStall struct {
-	ID     UUID
+	ID     wire.UUID
 	Micros uint32
 }
 
@@ -69,7 +72,7 @@ type DelayReport struct {
 
 // A PeerDelay is what a broker measures on another.
 type PeerDelay struct {
-	Node           NodeID
+	Node           wire.NodeID
 	DistanceMicros uint32 // the round trip without loss or queues
 	RoundTrip      Delay  // of heartbeats
 	Copy           Delay  // from an append until that follower has the records
@@ -86,14 +89,14 @@ type ClockReading struct {
 }
 
 func appendGaps(dst []byte, gaps []mem.Gap) []byte {
-	dst = AppendCount(dst, len(gaps))
+	dst = wire.AppendCount(dst, len(gaps))
 	for _, g := range gaps {
-		dst = Append64(Append64(dst, g.From), g.To)
+		dst = wire.Append64(wire.Append64(dst, g.From), g.To)
 	}
 	return dst
 }
 
-func readGaps(r *Reader) (gaps []mem.Gap) {
+func readGaps(r *wire.Reader) (gaps []mem.Gap) {
 	for range r.Count(16) {
 		gaps = append(gaps, mem.Gap{From: r.I64(), To: r.I64()})
 	}
@@ -102,6 +105,6 @@ func readGaps(r *Reader) (gaps []mem.Gap) {
 
 // A DirReport is the capacity of one data directory, in bytes.
 type DirReport struct {
-	ID          UUID
+	ID          wire.UUID
 	Total, Free int64
 }

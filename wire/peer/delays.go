@@ -1,39 +1,6 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
-
-// Limits of a cancellation by key, inclusive.
-const (
-	MaxCancelledKeys     = 1024
-	MaxCancelledKeyBytes = 1 << 20 // in all, unless there is only one
-)
-
-// A CancelKeysRequest asks any broker to cancel the delayed records of some keys, in all partitions of a topic.
-//
-//wire:api 83 versions=0-1 memory=40
-//wire:since 1 FirstAttempt
-type CancelKeysRequest struct {
-	Session wire.DelaySession
-	Txn     wire.TxnProducer // TxnID is empty outside a transaction
-	Topic   wire.TopicID
-	Keys    []CancelledKey
-	// FirstAttempt says that the client has not sent this sequence of the session before.
-	FirstAttempt bool
-}
-
-// A CancelKeysResponse promises that so many records are never released, or not if the transaction commits.
-type CancelKeysResponse struct {
-	Cancelled int64
-	More      bool // the keys may have further records, for the session's next request
-}
-
-// A CancelledKey names the records to cancel.
-//
-//wire:clone Key
-type CancelledKey struct {
-	Key  []byte
-	Time int64 // the event time of a tombstone; clients leave it 0
-}
 
 // A CancelInShardRequest is one delay shard's part of a cancellation by key.
 //
@@ -44,7 +11,7 @@ type CancelInShardRequest struct {
 	Session wire.DelaySession // unused with Via, where a repeat is harmless
 	Txn     wire.TxnProducer
 	Topic   wire.TopicID
-	Keys    []CancelledKey
+	Keys    []wire.CancelledKey
 
 	// Via, unless empty, is the delay topic in whose Partition the keys were cancelled. Only its records match:
 	// in that partition those with a serial less than Below, and if Grown, in others those before the key's Time.
@@ -61,11 +28,11 @@ type CancelInShardRequest struct {
 	Appended   int64        // no tombstone has a later append time
 
 	// With FirstAttempt, a shard that has none of the keys and is led in Epoch writes nothing.
-	FirstAttempt bool       // as in CancelKeysRequest
+	FirstAttempt bool       // as in wire.CancelKeysRequest
 	Epoch        wire.Epoch // of the shard's leader, at some time after the client sent its request
 }
 
-// A CancelInShardResponse is like a CancelKeysResponse.
+// A CancelInShardResponse is like a wire.CancelKeysResponse.
 type CancelInShardResponse struct {
 	Cancelled  int64
 	More       bool
@@ -96,3 +63,22 @@ type AwaitedPartition struct {
 
 // An AwaitDelaysResponse carries no records. The request fails if any partition cannot be read.
 type AwaitDelaysResponse struct{ Urgent bool }
+
+// ReleaseRequest is sent by a delay coordinator to the leader of a target. The
+// batch is from ReleaseProducer and is appended with acks=all.
+//
+//wire:api 42 versions=0-1 memory=1
+type ReleaseRequest struct {
+	MinEpoch wire.Epoch // an older leader may lack earlier releases, and must refuse
+	Due      int64      // of the last record
+	Batch    wire.Batch
+}
+
+// ReleaseResponse gives the epoch of the leader that has replicated the batch.
+//
+//wire:since 1 Base
+//wire:default Base -1
+type ReleaseResponse struct {
+	Epoch wire.Epoch
+	Base  wire.Offset // of the batch, for the audit trail; -1 if it is not known
+}

@@ -1,4 +1,4 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
 

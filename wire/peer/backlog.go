@@ -1,4 +1,4 @@
-package brokerapi
+package peer
 
 import "github.com/teralog/teralog/wire"
 
@@ -43,28 +43,6 @@ type BacklogWindow struct {
 	Unfinished int64
 }
 
-// A CheckBacklogsRequest asks any broker what the backlog.groups of some topics hold up.
-//
-//wire:api 89 memory=40
-type CheckBacklogsRequest struct {
-	Topics []string // they need not exist
-}
-
-// A CheckBacklogsResponse is in order of topic.
-type CheckBacklogsResponse struct {
-	Warnings []BacklogWarning
-}
-
-// A BacklogWarning says how one of a topic's backlog.groups holds it up.
-//
-//wire:text Message
-type BacklogWarning struct {
-	Topic   string `json:"topic"`
-	Group   string `json:"group"`
-	Kind    string `json:"kind"` // as in cluster health
-	Message string `json:"message"`
-}
-
 // A SlowestReadersRequest asks a shard of the group coordinator whether its groups need records that have expired.
 //
 //wire:api 98 memory=2
@@ -100,3 +78,16 @@ type GiveWayRequest struct {
 
 // A GiveWayResponse is empty.
 type GiveWayResponse struct{}
+
+// PartitionLagRequest asks a leader how much lies at and after each offset; -1
+// stands for the log start.
+//
+//wire:api 28 memory=8
+type PartitionLagRequest struct {
+	Offsets []wire.GroupOffset
+}
+
+// PartitionLagResponse has one result per offset, in the order of the request.
+type PartitionLagResponse struct {
+	Partitions []wire.PartitionLag
+}
