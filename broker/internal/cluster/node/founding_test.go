@@ -25,7 +25,7 @@ func (p fakePeers) Call(to wire.NodeID, _ peernet.Channel, _, resp wire.Message,
 		}
 	case *peer.BrokerHeartbeatResponse:
 		if r.MaxLevel = uint16(coord.MaxLevel); p[to] == "old" {
-			err = wire.CodeUnsupportedVersion
+			r.MaxLevel--
 		}
 	}
 	done(err)
