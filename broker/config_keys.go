@@ -24,11 +24,6 @@ type Key struct {
 	boolean, raw, repeated bool // see config.Setting
 }
 
-// Env returns the environment variable that sets k.
-func (k Key) Env() string {
-	return config.Env(k.Name)
-}
-
 // Default returns the value k has when nothing sets it.
 func (k Key) Default() string {
 	c := DefaultConfig()

@@ -76,7 +76,6 @@ type Coord struct {
 	pulls  atomic.Int64          // of observers, not answered yet
 	image  atomic.Pointer[Image] // committed; the loop stores, anyone loads
 	stops  atomic.Bool           // the queues are closed
-	found  storage.RecoveryReport
 
 	doubtTicks int          // see raft.Config
 	written    func() int64 // see Written
@@ -158,7 +157,7 @@ func Open(dir *storage.Dir, o Options, now mem.Now) (*Coord, error) {
 	m.ClockSettled = o.ClockSettled
 	c := newCoord(levelGuard{m}, o)
 	c.doubtTicks = doubtTicks(dir)
-	c.found, c.written = m.Recovery(), m.Written
+	c.written = m.Written
 	for _, step := range []func() error{
 		func() error { return c.bootstrap(m, self) },
 		func() error { return c.foundLevel(m) },
@@ -197,9 +196,6 @@ func newCoord(log journal, o Options) *Coord {
 
 // Image returns the newest durable metadata.
 func (c *Coord) Image() *Image { return c.image.Load() }
-
-// Recovery returns what opening the metadata log found.
-func (c *Coord) Recovery() storage.RecoveryReport { return c.found }
 
 // Submit asks for a command. done is called exactly once, when the outcome is
 // durable and Image shows it: by the goroutine inside Run or Turn, or before

@@ -134,9 +134,6 @@ func (p *Partition) Topic() string { return p.name.Topic }
 // Recovery returns what opening the log found and did. It is zero for a new log.
 func (p *Partition) Recovery() storage.RecoveryReport { return p.log.storage.Recovery() }
 
-// Owner returns Settings.Owner.
-func (p *Partition) Owner() any { return p.configured.Load().Owner }
-
 // Dir returns the data directory that holds the log.
 func (p *Partition) Dir() *storage.Dir { return p.dir.storage }
 

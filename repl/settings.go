@@ -43,7 +43,6 @@ type Settings struct {
 	FlushBytes int64
 	FlushEvery time.Duration
 	Log        storage.Options
-	Owner      any // what Partition.Owner returns
 
 	// A follower leaves the ISR when it has not caught up for LagTime (0: 5 s),
 	// or is more than LagRecords behind (0: no limit).

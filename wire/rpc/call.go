@@ -43,7 +43,6 @@ type Call struct {
 	reply func([]byte, []wire.FileRange) // of a socketless call
 	files []wire.FileRange               // of the answer, kept here while they are sent
 
-	filter   func(wire.Message)
 	gate     atomic.Pointer[transport.Gate] // see HoldReply
 	reader   wire.Reader
 	dropped  atomic.Bool // the body
@@ -181,9 +180,6 @@ func (c *Call) Closer() func() {
 	}
 }
 
-// FilterReply lets f edit the response message before it is encoded.
-func (c *Call) FilterReply(f func(wire.Message)) { c.filter = f }
-
 // HoldReply makes the response wait at g, and replaces it with g's error if g fails. The
 // broker uses it for calls that do not come from its own listeners.
 func (c *Call) HoldReply(g *transport.Gate) { c.gate.Store(g) }
@@ -263,9 +259,6 @@ func (c *Call) ReplyFilled(m wire.Message, n int, f Filler) bool {
 // encode returns a response that holds m, with capacity for n more bytes if m is
 // no larger than recent responses.
 func (c *Call) encode(m wire.Message, n int) *mem.Buf {
-	if c.filter != nil {
-		c.filter(m)
-	}
 	if c.conn == nil {
 		b := socketless.Get(replyBuf)
 		b.B = m.AppendTo(b.B[:responseLen], c.Version)

@@ -15,14 +15,6 @@ import (
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 
-// A Caller sends requests. done is called exactly once, when resp is filled in
-// or the request failed; it runs on a goroutine that other calls depend upon
-// and must not block. Byte slices in resp that alias the response are valid
-// until done returns.
-type Caller interface {
-	Go(req, resp wire.Message, done func(error))
-}
-
 // DialOptions are the settings of a connection. The zero value of each field
 // means the default named.
 type DialOptions struct {
@@ -282,8 +274,9 @@ func (c *Conn) awaitSlot(ctx context.Context) error {
 	}
 }
 
-// Go sends req and returns; see Caller for done, which may run before Go has
-// returned. If as many calls are in flight as may be, it fails at once with
+// Go sends req and returns. done is called exactly once, possibly before Go has returned, when resp
+// is filled in or the request has failed. It must not block, since other calls need its goroutine.
+// Byte slices in resp are valid until it returns. If as many calls are in flight as may be, it fails at once with
 // ErrNotSent and CodeBusy. Errors are those of Do.
 func (c *Conn) Go(req, resp wire.Message, done func(error)) {
 	x := c.newExchange(resp)

@@ -4,17 +4,53 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
-
-	"github.com/teralog/teralog/bench/internal/longlink"
 )
 
 // A relay carries the connections that one broker opens to another.
 type relay struct {
 	from, to int
-	link     *longlink.Link
+	listener net.Listener
+	cut      atomic.Bool
+}
+
+// forward connects callers to addr until the listener is closed.
+func (r *relay) forward(addr string) {
+	for {
+		near, err := r.listener.Accept()
+		if err != nil {
+			return
+		}
+		far, err := net.Dial("tcp", addr)
+		if err != nil {
+			near.Close()
+			continue
+		}
+		go r.carry(near, far)
+		go r.carry(far, near)
+	}
+}
+
+// carry copies one direction. While the relay is cut it holds back bytes and the end of the
+// stream, so that both sides see silence and no error, as when packets are dropped.
+func (r *relay) carry(from, to net.Conn) {
+	defer to.Close()
+	for buf := make([]byte, 256<<10); ; {
+		n, err := from.Read(buf)
+		for r.cut.Load() {
+			time.Sleep(20 * time.Millisecond)
+		}
+		if err == nil {
+			_, err = to.Write(buf[:n])
+		}
+		if err != nil {
+			return
+		}
+	}
 }
 
 // RelayPeers restarts the brokers so that they reach each other through this
@@ -33,14 +69,15 @@ func (c *Cluster) RelayPeers(ctx context.Context) error {
 			if to == from {
 				continue
 			}
-			link, err := longlink.Listen()
+			listener, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				return err
 			}
-			c.relays = append(c.relays, &relay{from: from + 1, to: to + 1, link: link})
+			r := &relay{from: from + 1, to: to + 1, listener: listener}
+			c.relays = append(c.relays, r)
 			id, addr, _ := strings.Cut(peer, "@")
-			link.Forward(addr)
-			peers[to] = fmt.Sprintf("%s@%s", id, link.Addr())
+			go r.forward(addr)
+			peers[to] = fmt.Sprintf("%s@%s", id, listener.Addr())
 		}
 		*list = strings.Join(peers, ",")
 	}
@@ -50,17 +87,10 @@ func (c *Cluster) RelayPeers(ctx context.Context) error {
 	return c.AwaitHealthy(ctx)
 }
 
-// SetRoundTrip delays the traffic between brokers. It needs RelayPeers.
-func (c *Cluster) SetRoundTrip(d time.Duration) {
-	for _, r := range c.relays {
-		r.link.SetRoundTrip(d)
-	}
-}
-
 // Isolate cuts a node off from its peers, but not from clients. It needs RelayPeers.
 func (c *Cluster) Isolate(id int) {
 	for _, r := range c.relays {
-		r.link.SetCut(r.from == id || r.to == id)
+		r.cut.Store(r.from == id || r.to == id)
 	}
 }
 
@@ -71,6 +101,6 @@ func (c *Cluster) Reconnect() { c.Isolate(0) }
 func (c *Cluster) closeRelays() {
 	c.Reconnect()
 	for _, r := range c.relays {
-		r.link.Close()
+		r.listener.Close()
 	}
 }

@@ -19,17 +19,13 @@ type Fleet struct {
 	fail    context.CancelCauseFunc
 	members sync.WaitGroup
 
-	mu       sync.Mutex
-	owners   []*client.GroupConsumer // by partition; nil: none
-	previous []*client.GroupConsumer
-	moved    []bool
-	needless int // partitions that were revoked and then returned to the same member
+	mu     sync.Mutex
+	owners []*client.GroupConsumer // by partition; nil: none
 }
 
 // NewFleet returns a temporary group without members. Its members call receive concurrently.
 func (t *Target) NewFleet(ctx context.Context, topic string, partitions int, receive func(*client.Message)) *Fleet {
-	f := &Fleet{c: t.Client, receive: receive, moved: make([]bool, partitions),
-		owners: make([]*client.GroupConsumer, partitions), previous: make([]*client.GroupConsumer, partitions)}
+	f := &Fleet{c: t.Client, receive: receive, owners: make([]*client.GroupConsumer, partitions)}
 	f.options = client.GroupOptions{Group: fmt.Sprint("bench-", time.Now().UnixNano()), Temporary: true, Topics: []string{topic}, Range: client.Range{From: client.End()}}
 	f.Ctx, f.fail = context.WithCancelCause(ctx)
 	return f
@@ -76,10 +72,7 @@ func (f *Fleet) setOwner(partitions []client.TopicPartition, g *client.GroupCons
 		if g != nil && f.owners[p] != nil {
 			f.fail(fmt.Errorf("%s has two owners", name))
 		}
-		if g != nil && g == f.previous[p] {
-			f.needless++
-		}
-		f.previous[p], f.owners[p], f.moved[p] = f.owners[p], g, true
+		f.owners[p] = g
 	}
 }
 
@@ -109,17 +102,4 @@ func (f *Fleet) balanced(members int) bool {
 		}
 	}
 	return len(shares) == members
-}
-
-// Go runs work beside the members. Its return ends the fleet.
-func (f *Fleet) Go(work func() error) { f.members.Go(func() { f.fail(work()) }) }
-
-// TakeMoves returns which partitions have changed their owner since the last call, and how
-// many came back to the same member.
-func (f *Fleet) TakeMoves() (moved []bool, needless int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	moved, f.moved = f.moved, make([]bool, len(f.moved))
-	needless, f.needless = f.needless, 0
-	return moved, needless
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
-	"github.com/teralog/teralog/wire/rpc"
 )
 
 func recoverOn(disk vfs.FS, args ...string) (string, error) {
@@ -279,7 +278,3 @@ func TestRecoverKeepsLoginsAndTheAuditChain(t *testing.T) {
 		}
 	})
 }
-
-type refuseAll struct{}
-
-func (refuseAll) ServeCall(c *rpc.Call) { c.ReplyError(wire.CodeInvalidRequest) }

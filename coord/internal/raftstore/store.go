@@ -313,9 +313,6 @@ func (m *Store) Fresh() bool { return m.fresh }
 // Term returns the term of the stored vote.
 func (m *Store) Term() raft.Term { return m.vote.vote().Term }
 
-// Recovery returns what opening the log found.
-func (m *Store) Recovery() storage.RecoveryReport { return m.log.Recovery() }
-
 // Written returns when the newest entry was appended, in Unix milliseconds, or 0 if
 // that is unknown. Any goroutine may call it.
 func (m *Store) Written() int64 { return m.written.Load() }
