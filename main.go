@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client/cli"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/text/spelling"
 	"github.com/teralog/teralog/sim"
 )

@@ -22,8 +22,8 @@ import (
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
-	"github.com/teralog/teralog/internal/fault"
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/api/fault"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/wire"
 )
 

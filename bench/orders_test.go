@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/orders"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/sim/testenv"
 )
 

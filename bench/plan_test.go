@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/bench/internal/suite"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/sim/testenv"
 )
 

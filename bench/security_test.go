@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 )
 
 // manualScript surrounds the two blocks of security.md with a wait and with checks.

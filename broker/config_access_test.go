@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage/vfs"
 )

@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/security/oidc"
-	"github.com/teralog/teralog/internal/bearer"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/auth/bearer"
+	"github.com/teralog/teralog/internal/auth/oauth"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"

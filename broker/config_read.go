@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/base/host"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 // Set gives the named setting a value. The error for an unknown name or an

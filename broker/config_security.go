@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/base/config"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

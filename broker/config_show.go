@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/broker/internal/base/objstore"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/storage/vfs"
 )
 

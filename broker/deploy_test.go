@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 const unitFile = "../deploy/systemd/teralog.service"

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testcluster"
 )
 

@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 )

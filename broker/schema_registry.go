@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/listener/console"
-	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 )
 
 // registryFailureShown is how long health reports a failure. Only the console's users cause

@@ -19,9 +19,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/sdnotify"
 	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 )

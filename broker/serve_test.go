@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )

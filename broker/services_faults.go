@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/ops/inject"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 func init() {

@@ -17,7 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/tenants"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
 )
 
 // storageMonitorService watches the disks and the replicas.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/broker/internal/base/events"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/resolve"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/base/resolve"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/delaysearch"
+	"github.com/teralog/teralog/internal/rules/delaysearch"
 	"github.com/teralog/teralog/wire"
 )
 

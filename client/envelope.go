@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

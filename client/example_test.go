@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/teralog/teralog/internal/handlertopic"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/mirrorcheck"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/sender"
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

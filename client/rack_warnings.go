@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/internal/rules/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -1,7 +1,7 @@
 package client
 
 import (
-	"github.com/teralog/teralog/internal/balance"
+	"github.com/teralog/teralog/internal/rules/balance"
 	"github.com/teralog/teralog/wire"
 )
 

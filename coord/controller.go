@@ -3,7 +3,7 @@ package coord
 import (
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

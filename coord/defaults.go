@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

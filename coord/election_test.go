@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -2,8 +2,8 @@ package coord
 
 import (
 	"github.com/teralog/teralog/coord/internal/raftstore"
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )
@@ -19,7 +19,7 @@ const (
 	clusterLevel Level = 2 // clusterRecords and their form of snapshot
 )
 
-// MaxLevel is the newest level of this build. Package internal/feature lists what each one brings.
+// MaxLevel is the newest level of this build. Package internal/base/feature lists what each one brings.
 const MaxLevel Level = feature.MaxLevel
 
 // Level returns the committed feature level.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )

@@ -3,7 +3,7 @@ package coord
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

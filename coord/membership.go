@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 )

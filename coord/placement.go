@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/placement"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/rules/placement"
 	"github.com/teralog/teralog/wire"
 )
 

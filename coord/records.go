@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord/internal/raftstore"
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/storage"

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/internal/text/spelling"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"

@@ -3,7 +3,7 @@ package coord
 import (
 	"fmt"
 
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )

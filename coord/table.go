@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

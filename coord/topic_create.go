@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

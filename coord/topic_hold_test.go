@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 

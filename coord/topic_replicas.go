@@ -3,8 +3,8 @@ package coord
 import (
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 

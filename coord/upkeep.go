@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 

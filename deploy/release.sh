@@ -26,8 +26,8 @@ shift
 (($#)) || set -- amd64 arm64
 cd "$(dirname "$0")/.."
 # Asking a binary would compile the module once more, for this machine.
-version=$(sed -n 's/^func Version() string { return "\(.*\)" }$/\1/p' internal/build/build.go)
-[[ $version ]] || fail "internal/build/build.go names no version"
+version=$(sed -n 's/^func Version() string { return "\(.*\)" }$/\1/p' internal/base/build/build.go)
+[[ $version ]] || fail "internal/base/build/build.go names no version"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

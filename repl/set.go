@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl/internal/fetch"
 	"github.com/teralog/teralog/repl/internal/repair"

@@ -12,7 +12,7 @@ import (
 
 // errorTextReaders lists the files of the product that may match the text of an error, each with its reason.
 var errorTextReaders = map[string]string{
-	"internal/wiretext/wiretext.go":           "the codec of released messages",
+	"internal/text/wiretext/wiretext.go":      "the codec of released messages",
 	"bench/internal/demo/avalanche.go":        "the demo checks the message that a producer sees",
 	"broker/internal/ops/clusterfile/plan.go": "it only chooses the line number to show beside the controller's error",
 	"storage/dump_journal.go":                 "it compares two reads' errors with each other, whatever their wording",

@@ -13,7 +13,7 @@ import (
 var brokerStarters = map[string]string{
 	"main.go":                 "the command",
 	"broker/serve.go":         "the command",
-	"internal/harness/inproc": "the test cluster",
+	"sim/inproc":              "the test cluster",
 	"sim/internal/clustersim": "the simulator",
 
 	"bench/main_test.go":                "the main function of a launched process",
@@ -57,7 +57,7 @@ func TestOneHarnessStartsBrokers(t *testing.T) {
 		file := path.Join(s.pkg, s.name)
 		used[s.pkg], used[file] = true, true
 		if brokerStarters[s.pkg] == "" && brokerStarters[file] == "" {
-			t.Errorf("%s starts a broker itself; use sim/testcluster or internal/harness/inproc", file)
+			t.Errorf("%s starts a broker itself; use sim/testcluster or sim/inproc", file)
 		}
 	}
 	for name := range brokerStarters {

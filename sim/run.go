@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/clustersim"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/sim/internal/raftsim"

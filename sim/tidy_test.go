@@ -22,80 +22,80 @@ const module = "github.com/teralog/teralog"
 // arrows says which room may import which, outside modules included. An
 // arrow that is not here is a decision to be made, not a line to be added.
 var arrows = map[string][]string{
-	".":           {"internal/exitcode", "broker", "bench", "client/cli", "sim", "storage", "wire"},
+	".":           {"internal/cli/exitcode", "broker", "bench", "client/cli", "sim", "storage", "wire"},
 	"mem":         {"github.com/valyala/bytebufferpool"},
 	"raft":        {},
-	"wire":        {"internal/wiretext", "internal/bearer", "internal/task", "mem", "internal/transport", "internal/ratelimit", "github.com/klauspost/compress"},
-	"storage":     {"internal/keyindex", "wire", "mem", "golang.org/x/sys"},
-	"repl":        {"internal/task", "storage", "wire", "mem", "internal/ratelimit"},
-	"coord":       {"internal/placement", "internal/keyindex", "raft", "storage", "wire", "mem", "internal/kafkaconfig"},
-	"broker":      {"internal/schemaregistry", "internal/wiretext", "internal/resolve", "internal/balance", "internal/placement", "internal/smallfile", "internal/topicchange", "internal/groupwhy", "internal/delaysearch", "internal/certdir", "internal/bearer", "internal/oauth", "internal/keyindex", "internal/transport", "internal/exitcode", "internal/task", "internal/recordjson", "internal/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/clusterhealth", "internal/handlertopic", "internal/mirrorcheck", "internal/kafkaconfig", "internal/ratelimit", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
-	"client":      {"internal/wiretext", "internal/resolve", "internal/balance", "internal/smallfile", "internal/delaysearch", "internal/api/brokerapi", "internal/bearer", "internal/task", "wire", "mem", "internal/mirrorcheck", "internal/clusterhealth", "internal/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
-	"client/cli":  {"internal/schemaregistry", "internal/wiretext", "internal/resolve", "internal/clusterhealth", "internal/smallfile", "internal/topicchange", "internal/groupwhy", "internal/certdir", "client/oauth", "internal/exitcode", "internal/seek", "internal/task", "internal/recordjson", "internal/fault", "client", "wire", "internal/kafkaconfig", "internal/kafkadump", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/manageapi"},
-	"bench":       {"internal/certdir", "internal/exitcode", "internal/task", "internal/harness/launch", "internal/fault", "client", "wire", "mem", "golang.org/x/sys"},
-	"sim":         {"internal/exitcode", "internal/task", "internal/harness/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/handlertopic", "internal/mirrorcheck", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"wire":        {"internal/text/wiretext", "internal/auth/bearer", "internal/base/task", "mem", "internal/transport", "internal/base/ratelimit", "github.com/klauspost/compress"},
+	"storage":     {"internal/rules/keyindex", "wire", "mem", "golang.org/x/sys"},
+	"repl":        {"internal/base/task", "storage", "wire", "mem", "internal/base/ratelimit"},
+	"coord":       {"internal/rules/placement", "internal/rules/keyindex", "raft", "storage", "wire", "mem", "internal/rules/kafkaconfig"},
+	"broker":      {"internal/schema/schemaregistry", "internal/text/wiretext", "internal/base/resolve", "internal/rules/balance", "internal/rules/placement", "internal/smallfile", "internal/rules/topicchange", "internal/rules/groupwhy", "internal/rules/delaysearch", "internal/auth/certdir", "internal/auth/bearer", "internal/auth/oauth", "internal/rules/keyindex", "internal/transport", "internal/cli/exitcode", "internal/base/task", "internal/schema/recordjson", "internal/api/fault", "coord", "repl", "raft", "storage", "wire", "mem", "internal/rules/clusterhealth", "internal/rules/handlertopic", "internal/rules/mirrorcheck", "internal/rules/kafkaconfig", "internal/base/ratelimit", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
+	"client":      {"internal/text/wiretext", "internal/base/resolve", "internal/rules/balance", "internal/smallfile", "internal/rules/delaysearch", "internal/api/brokerapi", "internal/auth/bearer", "internal/base/task", "wire", "mem", "internal/rules/mirrorcheck", "internal/rules/clusterhealth", "internal/rules/handlertopic", "internal/api/backupapi", "internal/api/manageapi"},
+	"client/cli":  {"internal/schema/schemaregistry", "internal/text/wiretext", "internal/base/resolve", "internal/rules/clusterhealth", "internal/smallfile", "internal/rules/topicchange", "internal/rules/groupwhy", "internal/auth/certdir", "client/oauth", "internal/cli/exitcode", "client/seek", "internal/base/task", "internal/schema/recordjson", "internal/api/fault", "client", "wire", "internal/rules/kafkaconfig", "client/cli/internal/kafkadump", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/manageapi"},
+	"bench":       {"internal/auth/certdir", "internal/cli/exitcode", "internal/base/task", "internal/testkit/launch", "internal/api/fault", "client", "wire", "mem", "golang.org/x/sys"},
+	"sim":         {"internal/cli/exitcode", "internal/base/task", "internal/testkit/launch", "broker", "coord", "repl", "raft", "storage", "wire", "mem", "client", "bench", "internal/rules/handlertopic", "internal/rules/mirrorcheck", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/backupapi", "internal/api/manageapi"},
 	"sim/script":  {},
 	"sim/testca":  {},
 	"sim/testenv": {},
 
-	"internal/api/backupapi":  {"wire"},
-	"internal/api/brokerapi":  {"wire"},
-	"internal/api/wiregen":    {},
-	"internal/certdir":        {"internal/smallfile", "wire"},
-	"internal/delaysearch":    {"wire"},
-	"internal/exitcode":       {},
-	"internal/task":           {},
-	"internal/resolve":        {},
-	"internal/fault":          {"internal/resolve", "internal/task", "wire", "internal/api/manageapi"},
-	"internal/handlertopic":   {"wire"},
-	"internal/kafkaconfig":    {"wire"},
-	"internal/kafkadump":      {"wire"},
-	"internal/api/kafkagroup": {"wire"},
-	"internal/api/manageapi":  {"wire"},
-	"internal/keyindex":       {"wire"},
-	"internal/recordjson":     {"wire"},
-	"internal/ratelimit":      {"mem"},
-	"internal/mirrorcheck":    {"wire"},
-	"internal/transport":      {"mem", "golang.org/x/sys"},
-	"internal/build":          {}, // any package may import it
-	"internal/feature":        {}, // likewise
-	"internal/syncmap":        {}, // likewise
-	"internal/cow":            {}, // likewise
+	"internal/api/backupapi":        {"wire"},
+	"internal/api/brokerapi":        {"wire"},
+	"wire/internal/wiregen":         {},
+	"internal/auth/certdir":         {"internal/smallfile", "wire"},
+	"internal/rules/delaysearch":    {"wire"},
+	"internal/cli/exitcode":         {},
+	"internal/base/task":            {},
+	"internal/base/resolve":         {},
+	"internal/api/fault":            {"internal/base/resolve", "internal/base/task", "wire", "internal/api/manageapi"},
+	"internal/rules/handlertopic":   {"wire"},
+	"internal/rules/kafkaconfig":    {"wire"},
+	"client/cli/internal/kafkadump": {"wire"},
+	"internal/api/kafkagroup":       {"wire"},
+	"internal/api/manageapi":        {"wire"},
+	"internal/rules/keyindex":       {"wire"},
+	"internal/schema/recordjson":    {"wire"},
+	"internal/base/ratelimit":       {"mem"},
+	"internal/rules/mirrorcheck":    {"wire"},
+	"internal/transport":            {"mem", "golang.org/x/sys"},
+	"internal/base/build":           {}, // any package may import it
+	"internal/base/feature":         {}, // likewise
+	"internal/base/syncmap":         {}, // likewise
+	"internal/base/cow":             {}, // likewise
 
-	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/fault", "internal/harness/inproc"},
-	"sim/testcluster": {"broker", "storage", "wire", "internal/harness/inproc"},
+	"sim/teralogtest": {"broker", "client", "storage", "wire", "internal/api/fault", "sim/inproc"},
+	"sim/testcluster": {"broker", "storage", "wire", "sim/inproc"},
 
-	"internal/harness/inproc": {"internal/task", "broker", "storage", "wire", "mem"},
-	"internal/harness/launch": {},
+	"sim/inproc":              {"internal/base/task", "broker", "storage", "wire", "mem"},
+	"internal/testkit/launch": {},
 
-	"client/oauth":     {"internal/oauth", "wire"},
-	"internal/bearer":  {"internal/task"},
-	"internal/oauth":   {"wire"},
-	"internal/testidp": {},
+	"client/oauth":             {"internal/auth/oauth", "wire"},
+	"internal/auth/bearer":     {"internal/base/task"},
+	"internal/auth/oauth":      {"wire"},
+	"internal/testkit/testidp": {},
 
-	"internal/schemaregistry":              {"internal/avro", "internal/protobuf", "internal/oauth", "wire"},
-	"internal/avro":                        {"internal/recordjson"},
-	"internal/schemaregistry/registrytest": {},
-	"internal/protobuf":                    {"internal/recordjson"},
+	"internal/schema/schemaregistry":              {"internal/schema/avro", "internal/schema/protobuf", "internal/auth/oauth", "wire"},
+	"internal/schema/avro":                        {"internal/schema/recordjson"},
+	"internal/schema/schemaregistry/registrytest": {},
+	"internal/schema/protobuf":                    {"internal/schema/recordjson"},
 
-	"internal/balance":       {"wire", "internal/placement"},
-	"internal/placement":     {},
-	"internal/seek":          {"internal/task", "client", "wire"},
-	"internal/clusterhealth": {"wire"},
-	"internal/groupwhy":      {"wire", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/manageapi"},
-	"internal/smallfile":     {},
-	"internal/wiretext":      {},
-	"internal/topicchange":   {"wire", "internal/kafkaconfig"},
+	"internal/rules/balance":       {"wire", "internal/rules/placement"},
+	"internal/rules/placement":     {},
+	"client/seek":                  {"internal/base/task", "client", "wire"},
+	"internal/rules/clusterhealth": {"wire"},
+	"internal/rules/groupwhy":      {"wire", "internal/api/brokerapi", "internal/api/kafkagroup", "internal/api/manageapi"},
+	"internal/smallfile":           {},
+	"internal/text/wiretext":       {},
+	"internal/rules/topicchange":   {"wire", "internal/rules/kafkaconfig"},
 }
 
 // testHelpers may be imported by every test.
-var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/testenv", "internal/testidp", "internal/schemaregistry/registrytest", "internal/harness/inproc"}
+var testHelpers = []string{"sim/script", "sim/testca", "sim/testcluster", "sim/testenv", "internal/testkit/testidp", "internal/schema/schemaregistry/registrytest", "sim/inproc"}
 
 // testArrows says what the tests of a room may import beyond its own arrows.
 var testArrows = map[string][]string{
-	"client":     {"internal/keyindex", "broker", "storage", "coord"},
+	"client":     {"internal/rules/keyindex", "broker", "storage", "coord"},
 	"client/cli": {"broker", "storage"},
-	"broker":     {"internal/transport", "client", "internal/harness/launch"},
+	"broker":     {"internal/transport", "client", "internal/testkit/launch"},
 	"bench":      {"broker", "storage", "sim/teralogtest"},
 	"sim":        {"golang.org/x/sys"}, // mounts
 }
@@ -105,7 +105,7 @@ var testArrows = map[string][]string{
 const clientInBroker = "broker/internal/listener/actions"
 
 // httpRooms are the rooms in which net/http may stand.
-var httpRooms = []string{".", "broker", "bench", "client/cli", "client/oauth", "internal/oauth", "internal/testidp", "internal/schemaregistry", "internal/schemaregistry/registrytest"}
+var httpRooms = []string{".", "broker", "bench", "client/cli", "client/oauth", "internal/auth/oauth", "internal/testkit/testidp", "internal/schema/schemaregistry", "internal/schema/schemaregistry/registrytest"}
 
 // turned are the rooms that the simulator turns: what they decide depends on
 // their arguments alone. Only their run.go may read the clock, wait, start a
@@ -189,7 +189,7 @@ func allowed(room, imp string, test bool) bool {
 		return imp != "net/http" && imp != "net/http/pprof" || test || slices.Contains(httpRooms, room)
 	}
 	if target, ours := strings.CutPrefix(imp, module+"/"); ours {
-		if imp = parent(target); imp == room || imp == "internal/build" || imp == "internal/feature" || imp == "internal/syncmap" || imp == "internal/cow" {
+		if imp = parent(target); imp == room || imp == "internal/base/build" || imp == "internal/base/feature" || imp == "internal/base/syncmap" || imp == "internal/base/cow" {
 			return true
 		}
 	}
@@ -292,7 +292,7 @@ func TestInternalPackagesHaveTests(t *testing.T) {
 			lines[s.pkg] += s.lines.LineCount()
 		}
 	}
-	tested["internal/harness/inproc"] = true // in package integration, since its tests link the broker
+	tested["sim/inproc"] = true // in package integration, since its tests link the broker
 	for pkg, n := range lines {
 		if n > maxUntestedLines && !tested[pkg] {
 			t.Errorf("%s has %d lines and no tests", pkg, n)

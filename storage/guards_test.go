@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )

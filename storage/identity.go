@@ -7,7 +7,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/storage/internal/statefile"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"

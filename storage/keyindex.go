@@ -7,7 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/storage/internal/index"
 	"github.com/teralog/teralog/storage/internal/pagecache"
 	"github.com/teralog/teralog/storage/vfs"

@@ -2,7 +2,7 @@ package wire
 
 import "fmt"
 
-//go:generate go run ../internal/api/wiregen ..
+//go:generate go run ./internal/wiregen ..
 
 // An API numbers a kind of request. Numbers never change their meaning.
 type API uint16

@@ -44,7 +44,7 @@
 // A Message encodes and decodes one body. Decoders read through a Reader,
 // which checks each count and length against the bytes left before anything is
 // made from it. A message is declared once, as a struct; go generate writes its
-// codec. The documentation of internal/api/wiregen says how to add one.
+// codec. The documentation of wire/internal/wiregen says how to add one.
 //
 // # Versions
 //

@@ -14,7 +14,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/auth/certdir"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/feature"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/sim/inproc"
 )
 
 func TestUpgradeListsWhatChanges(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/client/oauth"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/base/resolve"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/seek"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/client/seek"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
+	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 )
 
 // flags are a command's own flags, the connection flags and -o.

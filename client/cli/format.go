@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 )
 
 const formatHelp = `%t topic, %p partition, %o offset, %k key, %v or %s value, %h headers, %T or %d time in ms,

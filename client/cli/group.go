@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/groupwhy"
-	"github.com/teralog/teralog/internal/seek"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/client/seek"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/groupwhy"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/seek"
+	"github.com/teralog/teralog/client/seek"
 )
 
 const groupSeekHelp = `Usage: teralog group seek GROUP --to POSITION [flags]

@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/groupwhy"
+	"github.com/teralog/teralog/internal/rules/groupwhy"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/wiretext"
+	"github.com/teralog/teralog/internal/text/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"

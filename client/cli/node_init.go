@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/auth/certdir"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/internal/rules/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/wire"
 )
 

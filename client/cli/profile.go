@@ -17,7 +17,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/auth/certdir"
 	"github.com/teralog/teralog/internal/cli/flagset"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"

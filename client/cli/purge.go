@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // purgeFlags are the flags of the commands that delete records. The zero value does nothing.

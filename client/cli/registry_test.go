@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/schemaregistry/registrytest"
+	"github.com/teralog/teralog/internal/schema/schemaregistry/registrytest"
 )
 
 // A registryShell has the topic t. Its key o-1 is stored under two schemas and as plain text.

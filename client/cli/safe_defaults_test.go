@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 // onNote calls f once a command has written want.

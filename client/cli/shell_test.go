@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 )
 
 // A shell runs commands against a broker on loopback, as main does.

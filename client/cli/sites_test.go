@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testenv"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testca"
 )
 

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/harness/inproc"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/testkit/testidp"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testca"
 )
 

@@ -10,7 +10,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

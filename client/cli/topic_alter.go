@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/wire"
 )
 

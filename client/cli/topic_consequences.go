@@ -7,7 +7,7 @@ import (
 	"os"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/wire"
 )
 

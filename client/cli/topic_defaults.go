@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/kafkaconfig"
-	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 )
 
 func topicDefaults(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/internal/text/units"
-	"github.com/teralog/teralog/internal/topicchange"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/internal/text/textfile"
-	"github.com/teralog/teralog/internal/topicchange"
-	"github.com/teralog/teralog/internal/wiretext"
+	"github.com/teralog/teralog/internal/text/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 

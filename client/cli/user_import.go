@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/kafkadump"
+	"github.com/teralog/teralog/client/cli/internal/kafkadump"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )

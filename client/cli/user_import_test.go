@@ -12,7 +12,7 @@ import (
 func TestUserImport(t *testing.T) {
 	var dump string
 	for _, name := range []string{"snapshot.txt", "log.txt"} {
-		text, err := os.ReadFile("../../internal/kafkadump/testdata/" + name)
+		text, err := os.ReadFile("../../client/cli/internal/kafkadump/testdata/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}

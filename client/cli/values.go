@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/internal/text/units"
-	"github.com/teralog/teralog/internal/topicchange"
 	"github.com/teralog/teralog/wire"
 )
 

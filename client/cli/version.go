@@ -7,8 +7,8 @@ import (
 	"runtime"
 	"strconv"
 
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/base/feature"
 )
 
 // Version is the command `teralog version`.

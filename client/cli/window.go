@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/seek"
+	"github.com/teralog/teralog/client/seek"
 	"github.com/teralog/teralog/internal/text/units"
 )
 

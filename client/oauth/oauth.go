@@ -14,7 +14,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/auth/oauth"
 	"github.com/teralog/teralog/wire"
 )
 

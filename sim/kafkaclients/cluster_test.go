@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 )
 
 // patience bounds every wait; it is reached only by a failure.

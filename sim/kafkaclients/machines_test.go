@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

@@ -1,7 +1,7 @@
 package kafkaclients
 
 import (
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

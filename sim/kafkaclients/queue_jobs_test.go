@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 )
 
 const queuePatience = 5 * time.Minute

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 )
 
 // A queueSite is three brokers of Teralog or Kafka.

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 )
 
 // TestSchemaRegistry checks that consume prints what Confluent's deserializers decode.

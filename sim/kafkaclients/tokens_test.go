@@ -15,7 +15,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/client/oauth"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@
 //
 // Frames, encodings, API keys and the negotiation of versions are those of package wire. A released
 // version of a message never changes, because brokers of two releases meet in a rolling upgrade.
-// The documentation of internal/api/wiregen says how to add a message or a version.
+// The documentation of wire/internal/wiregen says how to add a message or a version.
 //
 // # Clients' requests on the peer listener
 //

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"net"
 
-	"github.com/teralog/teralog/internal/bearer"
+	"github.com/teralog/teralog/internal/auth/bearer"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/teralog/teralog/internal/ratelimit"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/ratelimit"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/teralog/teralog/internal/wiretext"
+	"github.com/teralog/teralog/internal/text/wiretext"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"golang.org/x/sys/unix"
 )
 

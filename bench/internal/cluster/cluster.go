@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )

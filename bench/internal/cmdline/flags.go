@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // grace is how long a worker may take beyond an order's duration.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // Pause sleeps for d, or until ctx ends. Timers of the runtime are good to a

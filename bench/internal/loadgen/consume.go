@@ -11,8 +11,8 @@ import (
 	"github.com/teralog/teralog/bench/internal/cmdline"
 	"github.com/teralog/teralog/bench/internal/host"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/task"
 )
 
 const consumeHelp = `Usage: teralog bench consume [flags]

@@ -11,8 +11,8 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/cluster"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/certdir"
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/auth/certdir"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/wire"
 )
 

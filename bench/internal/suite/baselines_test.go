@@ -15,7 +15,7 @@ import (
 
 	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/sim/testenv"
 )
 

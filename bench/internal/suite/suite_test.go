@@ -20,7 +20,7 @@ import (
 	"github.com/teralog/teralog/bench/internal/baseline"
 	"github.com/teralog/teralog/bench/internal/loadgen"
 	"github.com/teralog/teralog/bench/internal/report/reporttest"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 // TestTrials holds the tables of workloads to what rows need.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 const (

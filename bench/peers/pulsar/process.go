@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // brokers are the processes of one system.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench/peers/measure"
-	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/testkit/launch"
 )
 
 // pulsarSettings have each of three bookies fsync an entry before it is acknowledged.

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 

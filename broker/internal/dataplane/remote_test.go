@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/internal/ratelimit"
+	"github.com/teralog/teralog/internal/base/ratelimit"
 	"github.com/teralog/teralog/mem"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/internal/rules/clusterhealth"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"

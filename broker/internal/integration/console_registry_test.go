@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/inproc"
-	"github.com/teralog/teralog/internal/schemaregistry/registrytest"
+	"github.com/teralog/teralog/internal/schema/schemaregistry/registrytest"
+	"github.com/teralog/teralog/sim/inproc"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/harness/inproc"
+	"github.com/teralog/teralog/sim/inproc"
 )
 
 func TestNodeKeepsAddressAndDisk(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/oauth"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/auth/oauth"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/wire"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"

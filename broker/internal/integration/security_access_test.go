@@ -15,7 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/certs"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/wire"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/wire"
 )

@@ -11,8 +11,8 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/bearer"
-	"github.com/teralog/teralog/internal/testidp"
+	"github.com/teralog/teralog/internal/auth/bearer"
+	"github.com/teralog/teralog/internal/testkit/testidp"
 )
 
 // A kafkaSession sends single requests to the Kafka listener.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"

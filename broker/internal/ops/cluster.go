@@ -14,8 +14,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops/overrides"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/fault"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/fault"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/security"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/wiretext"
+	"github.com/teralog/teralog/internal/text/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

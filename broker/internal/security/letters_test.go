@@ -6,7 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 )
 
 func TestLetterReaderFollowsChanges(t *testing.T) {

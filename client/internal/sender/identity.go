@@ -1,7 +1,7 @@
 package sender
 
 import (
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // run is the maintenance loop.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 // Flags are the flags of one command, with its help.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 func TestHelp(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage/vfs"
 )

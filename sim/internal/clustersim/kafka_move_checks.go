@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/mirrorcheck"
+	"github.com/teralog/teralog/internal/rules/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

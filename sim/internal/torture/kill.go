@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
 	"github.com/teralog/teralog/sim/internal/output"
 	"github.com/teralog/teralog/wire"
 )

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"

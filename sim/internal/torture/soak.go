@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/harness/launch"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/sim/internal/racknet"
 	"github.com/teralog/teralog/sim/internal/timeline"
 )

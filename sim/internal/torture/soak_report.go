@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/bench"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/sim/internal/ledger"
 	"github.com/teralog/teralog/sim/internal/output"
 )

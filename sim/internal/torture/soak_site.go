@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/sim/internal/racknet"
 	"github.com/teralog/teralog/wire"
 )

@@ -17,9 +17,9 @@ import (
 
 	"github.com/teralog/teralog/bench"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/task"
 	"github.com/teralog/teralog/wire"
 )
 

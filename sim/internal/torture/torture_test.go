@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/teralog/teralog/internal/harness/launch"
+	"github.com/teralog/teralog/internal/testkit/launch"
 	"github.com/teralog/teralog/sim/internal/faultfs"
 	"github.com/teralog/teralog/sim/testenv"
 )

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/teralog/teralog/internal/certdir"
+	"github.com/teralog/teralog/internal/auth/certdir"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 )
 
 // nearPercent is the use of a limit from which health warns.

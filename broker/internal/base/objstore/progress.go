@@ -5,7 +5,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/teralog/teralog/internal/resolve"
+	"github.com/teralog/teralog/internal/base/resolve"
 )
 
 // stallTimeout is how long a request may move no byte. Its duration has no limit.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 const maxAttempts = 5

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // A Loop is a goroutine that must keep running.

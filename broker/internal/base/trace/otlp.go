@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
 )
 
 const (

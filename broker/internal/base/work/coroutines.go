@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // NewGroup returns a group whose coroutines run on q until Set.Close. Each adds at most one

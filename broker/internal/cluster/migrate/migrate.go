@@ -6,9 +6,9 @@ import (
 	"log/slog"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/build"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/build"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"

@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/host"
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/liveness"
 	"github.com/teralog/teralog/broker/internal/cluster/reconcile"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"

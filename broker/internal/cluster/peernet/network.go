@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"

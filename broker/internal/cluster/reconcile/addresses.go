@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/config"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/exitcode"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 )
 
 // SharedAddress returns an address for clients that is among listeners and among those of other,

@@ -13,9 +13,9 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/resolve"
+	"github.com/teralog/teralog/internal/cli/exitcode"
 	"github.com/teralog/teralog/internal/cli/flagset"
-	"github.com/teralog/teralog/internal/exitcode"
-	"github.com/teralog/teralog/internal/resolve"
 	"github.com/teralog/teralog/wire"
 )
 

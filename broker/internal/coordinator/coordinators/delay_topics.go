@@ -17,7 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/teralog/teralog/internal/syncmap"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )

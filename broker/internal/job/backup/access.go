@@ -6,7 +6,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 )
 
 // loginItems returns the item by which a backup remembers that its cluster requires logins, if it

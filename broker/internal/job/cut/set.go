@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

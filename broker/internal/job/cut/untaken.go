@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane/internaltopic"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"

@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/balance"
+	"github.com/teralog/teralog/internal/rules/balance"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"
 )

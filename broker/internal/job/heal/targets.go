@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/balance"
-	"github.com/teralog/teralog/internal/placement"
+	"github.com/teralog/teralog/internal/rules/balance"
+	"github.com/teralog/teralog/internal/rules/placement"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/teralog/teralog/internal/balance"
+	"github.com/teralog/teralog/internal/rules/balance"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health/healthtest"
 	"github.com/teralog/teralog/broker/internal/dataplane/nodetest"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage/vfs"
 )

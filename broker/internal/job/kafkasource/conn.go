@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/bearer"
-	"github.com/teralog/teralog/internal/resolve"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/auth/bearer"
+	"github.com/teralog/teralog/internal/base/resolve"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"

@@ -5,7 +5,7 @@ import (
 	"iter"
 
 	"github.com/teralog/teralog/broker/internal/job/cut"
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

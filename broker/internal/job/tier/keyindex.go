@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/wire"
 )
 

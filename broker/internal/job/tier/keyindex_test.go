@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/base/objstore"
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 )
 
 // A purgingStore deletes an object while its index is being stored.

@@ -1,7 +1,7 @@
 package tier
 
 import (
-	"github.com/teralog/teralog/internal/keyindex"
+	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

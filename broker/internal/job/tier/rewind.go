@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/teralog/teralog/broker/internal/listener/console"
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/wire"
 )
 

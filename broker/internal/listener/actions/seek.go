@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/client/seek"
 	"github.com/teralog/teralog/internal/api/kafkagroup"
-	"github.com/teralog/teralog/internal/seek"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 	"github.com/teralog/teralog/wire"
 )
 

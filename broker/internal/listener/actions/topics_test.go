@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/topicchange"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 )
 
 // The commands cannot import coord, so they have a copy of some defaults.

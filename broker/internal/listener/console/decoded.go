@@ -3,7 +3,7 @@ package console
 import (
 	"time"
 
-	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 )
 
 // RegistryPatience is how long one request waits for the schema registry in all.

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/delaysearch"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/delaysearch"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/schemaregistry"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/wire"
 )
 

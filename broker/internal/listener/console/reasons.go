@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/groupwhy"
+	"github.com/teralog/teralog/internal/rules/groupwhy"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
-	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

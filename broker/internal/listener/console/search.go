@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/groupwhy"
+	"github.com/teralog/teralog/internal/rules/groupwhy"
 	"github.com/teralog/teralog/wire"
 )
 

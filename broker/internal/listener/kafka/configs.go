@@ -7,7 +7,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/wire"
 )
 

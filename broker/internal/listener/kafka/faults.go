@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
 )
 
 // routeFaults replaces the routes that faults affect.

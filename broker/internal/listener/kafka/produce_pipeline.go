@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire/rpc/transport"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
-	"github.com/teralog/teralog/internal/ratelimit"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/ratelimit"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire/rpc/transport"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
 	"github.com/teralog/teralog/wire"
 )
 

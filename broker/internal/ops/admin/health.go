@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
-	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/internal/rules/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 

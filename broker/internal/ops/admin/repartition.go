@@ -2,7 +2,7 @@ package admin
 
 import (
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/feature"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/kafkaconfig"
-	"github.com/teralog/teralog/internal/wiretext"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
+	"github.com/teralog/teralog/internal/text/wiretext"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
-	"github.com/teralog/teralog/internal/fault"
+	"github.com/teralog/teralog/internal/api/fault"
 	"github.com/teralog/teralog/wire"
 )
 

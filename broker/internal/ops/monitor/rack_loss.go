@@ -9,7 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/cluster/changes"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/clusterhealth"
+	"github.com/teralog/teralog/internal/rules/clusterhealth"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/oauth"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/auth/oauth"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // Console is the console's registration with the provider.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
-	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/auth/oauth"
 	"github.com/teralog/teralog/wire"
 )
 

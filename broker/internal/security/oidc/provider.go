@@ -18,7 +18,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/auth/oauth"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
-	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/base/cow"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

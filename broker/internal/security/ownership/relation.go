@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 )
 
 // A relation links names to keys, with a value on each link, and is searched from either side.

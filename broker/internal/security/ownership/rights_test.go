@@ -8,7 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/handlertopic"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 

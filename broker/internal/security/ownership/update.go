@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/security/acl"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/mirrorcheck"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/mirrorcheck"
 	"github.com/teralog/teralog/wire"
 )
 

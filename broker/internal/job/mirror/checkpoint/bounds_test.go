@@ -6,7 +6,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/standby"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/cow"
+	"github.com/teralog/teralog/internal/base/cow"
 	"github.com/teralog/teralog/wire"
 )
 

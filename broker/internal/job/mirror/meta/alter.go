@@ -13,7 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/build"
+	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane"
 	"github.com/teralog/teralog/broker/internal/job/kafkasource"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
-	"github.com/teralog/teralog/internal/resolve"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/resolve"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/internal/api/manageapi"
-	"github.com/teralog/teralog/internal/resolve"
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/resolve"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )

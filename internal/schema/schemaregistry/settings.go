@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/teralog/teralog/internal/oauth"
+	"github.com/teralog/teralog/internal/auth/oauth"
 	"github.com/teralog/teralog/internal/text/pemfile"
 	"github.com/teralog/teralog/wire"
 )

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/teralog/teralog/internal/placement"
+	"github.com/teralog/teralog/internal/rules/placement"
 	"github.com/teralog/teralog/wire"
 )
 

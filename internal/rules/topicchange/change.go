@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/teralog/teralog/internal/kafkaconfig"
+	"github.com/teralog/teralog/internal/rules/kafkaconfig"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )

@@ -8,7 +8,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 )
 
 const (

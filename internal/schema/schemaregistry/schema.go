@@ -9,8 +9,8 @@ import (
 	"io"
 	"unicode/utf8"
 
-	"github.com/teralog/teralog/internal/avro"
-	"github.com/teralog/teralog/internal/protobuf"
+	"github.com/teralog/teralog/internal/schema/avro"
+	"github.com/teralog/teralog/internal/schema/protobuf"
 )
 
 // The registry's names of the formats.

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/avro"
-	"github.com/teralog/teralog/internal/protobuf"
+	"github.com/teralog/teralog/internal/schema/avro"
+	"github.com/teralog/teralog/internal/schema/protobuf"
 	"github.com/teralog/teralog/internal/text/units"
 )
 

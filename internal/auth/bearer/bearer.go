@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/teralog/teralog/internal/task"
+	"github.com/teralog/teralog/internal/base/task"
 )
 
 // MaxTokenBytes lets a login fit the 16 KiB that a broker reads from an unknown client.

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/teralog/teralog/internal/schemaregistry/registrytest"
+	"github.com/teralog/teralog/internal/schema/schemaregistry/registrytest"
 	"github.com/teralog/teralog/sim/testenv"
 )
 

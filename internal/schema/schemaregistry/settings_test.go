@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/teralog/teralog/internal/schemaregistry/registrytest"
+	"github.com/teralog/teralog/internal/schema/schemaregistry/registrytest"
 	"github.com/teralog/teralog/sim/testca"
 )
 

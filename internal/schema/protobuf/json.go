@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"github.com/teralog/teralog/internal/recordjson"
+	"github.com/teralog/teralog/internal/schema/recordjson"
 )
 
 // AppendJSON appends the JSON form of data, a serialized message of type m, to dst.
