@@ -14,12 +14,14 @@ var updateAPI = flag.Bool("update-api", false, "rewrite the list of exported nam
 
 const apiFile = "../testdata/api.txt"
 
-// TestExportedNames makes each change of the public API show in a diff, because a
-// released name can never be removed.
+// promised are the packages that the manual shows. Of wire, only the names that the others use are promised.
+var promised = []string{"client", "client/oauth", "sim/teralogtest", "wire"}
+
+// TestExportedNames makes each change of their API show in a diff.
 func TestExportedNames(t *testing.T) {
 	var names []string
 	for _, s := range sources(t) {
-		if !s.test() && !s.internal() {
+		if !s.test() && slices.Contains(promised, s.pkg) {
 			for _, name := range exported(s.File) {
 				names = append(names, s.pkg+"."+name)
 			}
@@ -44,7 +46,7 @@ func TestExportedNames(t *testing.T) {
 		}
 	}
 	report(names, listed, "is new; if users need it")
-	report(listed, names, "is gone; if it was never released")
+	report(listed, names, "is gone; if it was not promised")
 }
 
 // exported lists a file's exported declarations and members. It includes every type

@@ -48,6 +48,20 @@ func TestFloors(t *testing.T) {
 	}
 }
 
+// Appends and redrives over HTTP use the client, so that they need no second implementation.
+func TestOnlyActionsUseTheClient(t *testing.T) {
+	for _, s := range sources(t) {
+		if s.test() || !within(s.pkg, "broker") || s.pkg == "broker/internal/listener/actions" {
+			continue
+		}
+		for _, spec := range s.Imports {
+			if within(strings.Trim(spec.Path.Value, `"`), module+"/client") {
+				t.Errorf("%s/%s imports %s", s.pkg, s.name, spec.Path.Value)
+			}
+		}
+	}
+}
+
 func TestUpwardImports(t *testing.T) {
 	f := func(from, to string, want int) {
 		t.Helper()

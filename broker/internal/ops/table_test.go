@@ -51,6 +51,15 @@ func TestIncompleteRowStopsTheProgram(t *testing.T) {
 }
 
 // These actions were released. A new request gets a message in package wire or peer instead.
+// The listeners of clients cannot make the request of such an API.
+func TestClientsGetNoOperationOfPeers(t *testing.T) {
+	for _, op := range Table {
+		if api, ok := op.API(); ok && api.IsPeer() {
+			t.Errorf("%v is in the table of clients", api)
+		}
+	}
+}
+
 func TestManageHasNoNewActions(t *testing.T) {
 	f := func(listener string, rows map[selector]*Operation, want string) {
 		t.Helper()
