@@ -70,7 +70,7 @@ func (u *upkeep) handleRequests(now mem.Now) {
 			p.log.capture(p.set.config.PointEvery, now)
 		case r.message.Kind == checkpoint.Saved:
 			p.log.checkpoints.Saved(r.message)
-			p.set.Notify(p) // compaction and purges wait for recovery points
+			p.set.notifyExcept(p, p.set.watches.noPoints.Load()) // compaction and purges wait for recovery points
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // A Watch tells one service which replicas need a look, so that idle ones cost it nothing. A replica
 // is due when it is opened, when its View, role or settings change, when a reader meets damage,
-// at Set.Notify, and when the service has asked for it. A Watch holds each hosted replica
+// when its recovery point is saved, at Set.Notify, and when the service has asked for it. A Watch holds each hosted replica
 // at most once. It is safe for concurrent use.
 type Watch struct {
 	bit uint64 // in Partition.due
@@ -37,6 +37,7 @@ type watches struct {
 	all       [64]*Watch
 	count     int           // guarded by Set.mu
 	following atomic.Uint64 // the bits of those that every change concerns
+	noPoints  atomic.Uint64 // the bits of those among them that recovery points do not concern
 }
 
 // Watch returns a watch in which every replica is due. It lasts as long as the set, which can have about 60.
@@ -46,6 +47,14 @@ func (s *Set) Watch() *Watch {
 	for _, p := range s.Partitions() {
 		w.Add(p)
 	}
+	return w
+}
+
+// WatchWithoutPoints is Watch for a service that does not wait for recovery points. Those are
+// saved in turns, so they go on for a minute after the last write.
+func (s *Set) WatchWithoutPoints() *Watch {
+	w := s.Watch()
+	s.watches.noPoints.Or(w.bit)
 	return w
 }
 
@@ -61,8 +70,10 @@ func (s *Set) newWatch() *Watch {
 
 // Notify makes a replica due in every Watch, after a change of something else that its services
 // depend on. Any goroutine may call it.
-func (s *Set) Notify(p *Partition) {
-	for missing := s.watches.following.Load() &^ p.due.Load(); missing != 0; missing &= missing - 1 {
+func (s *Set) Notify(p *Partition) { s.notifyExcept(p, 0) }
+
+func (s *Set) notifyExcept(p *Partition, bitsLeftOut uint64) {
+	for missing := s.watches.following.Load() &^ bitsLeftOut &^ p.due.Load(); missing != 0; missing &= missing - 1 {
 		s.watches.all[bits.TrailingZeros64(missing)].Add(p)
 	}
 }

@@ -62,6 +62,27 @@ func TestCursor(t *testing.T) {
 	f("after a deletion", false, a)
 }
 
+// Each would wake all stopped groups of the topic.
+func TestRecoveryPointsAreNoChange(t *testing.T) {
+	h := nodetest.New(t)
+	p, local := h.Create("a"), h.Node.Set().Watch()
+	cursor := newFeed(h, new(link)).NewCursor()
+	h.Append(p, "k=v")
+	cursor.Poll(func(Topics) {})
+	local.Take(nil, h.Now())
+
+	h.Advance(2 * time.Minute)
+	if len(local.Take(nil, h.Now())) == 0 {
+		t.Fatal("no recovery point was saved")
+	}
+	got := Topics{All: true}
+	cursor.Poll(func(found Topics) { got = found })
+	h.Advance(time.Second)
+	if got.All || len(got.IDs) > 0 {
+		t.Errorf("got %+v, want no change", got)
+	}
+}
+
 func TestFeedForgetsDeletedTopics(t *testing.T) {
 	feed := newFeed(nodetest.New(t), new(link))
 	for n := range wire.TopicID(100) {

@@ -53,7 +53,7 @@ type extent struct {
 
 // NewFeed returns a feed in which every topic with a leader here counts as changed.
 func NewFeed(c Config) *Feed {
-	f := &Feed{config: c, watch: c.Set.Watch(), entries: map[wire.TopicID]*list.Element{}}
+	f := &Feed{config: c, watch: c.Set.WatchWithoutPoints(), entries: map[wire.TopicID]*list.Element{}}
 	f.relay.cursor, f.outages.byNode = f.NewCursor(), map[wire.NodeID]outage{}
 	return f
 }
