@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/raft"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"
@@ -193,7 +194,7 @@ func TestPeerListener(t *testing.T) {
 		c.start(0, 1, 2)
 		f := func(addr string, req, resp wire.Message, want wire.Code) {
 			t.Helper()
-			conn, err := rpc.Dial(t.Context(), c.net, addr, rpc.DialOptions{})
+			conn, err := rpc.Dial(t.Context(), c.net, addr, rpc.DialOptions{Software: build.Software()})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -147,7 +147,7 @@ func TestInternalPackagesHaveTests(t *testing.T) {
 				f, ok := d.(*ast.FuncDecl)
 				return ok && strings.HasPrefix(f.Name.Name, "Test")
 			})
-		} else if s.internal() {
+		} else if s.internal() && s.pkg != "wire/internal/wiretest" { // that is a suite of tests
 			lines[s.pkg] += s.lines.LineCount()
 		}
 	}
