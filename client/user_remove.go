@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -78,6 +79,9 @@ func (o Operator) checkNoDelaysOf(ctx context.Context, user string) error {
 		err := o.coordinators.askShard(ctx, wire.DelayCoordinator, shard, &wire.UserDelaysRequest{Shard: shard, User: user}, &resp)
 		return resp.Pending, err
 	})
+	if errors.Is(err, wire.CodeUnsupportedVersion) {
+		err = fmt.Errorf("%w; upgrade all brokers first. `teralog user passwd` locks the user out meanwhile", err)
+	}
 	if err != nil {
 		return fmt.Errorf("cannot tell whether user %s has pending delayed records: %w", user, err)
 	}

@@ -399,7 +399,7 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		unsynced: `\.log$|index$`,
 	}, diskCase{
 		name:     "refused and undone",
-		prepare:  func(r *diskRig) { r.fs.Fail("write:13.log", 1, vfs.ShortWrite{500, syscall.ENOSPC}) },
+		prepare:  func(r *diskRig) { r.fs.Fail("write:13.log", 1, vfs.ShortWrite{N: 500, Err: syscall.ENOSPC}) },
 		run:      func(r *diskRig) error { return unlessRefused(r.append(10, 4000, 4000)) },
 		optional: `^truncate`,
 	}, diskCase{
@@ -414,7 +414,7 @@ func TestDiskErrorsInAppend(t *testing.T) {
 		optional: `^truncate`,
 	}, diskCase{
 		name:    "refused in the active segment",
-		prepare: func(r *diskRig) { r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC}) },
+		prepare: func(r *diskRig) { r.fs.Fail("write:.log", 1, vfs.ShortWrite{N: 500, Err: syscall.ENOSPC}) },
 		run:     func(r *diskRig) error { return unlessRefused(r.append(10, 1000)) },
 	}, diskCase{
 		name: "into a preallocated file",

@@ -116,7 +116,7 @@ func (d *faultyDisk) fault(op vfs.Op) error {
 	case syscall.ENOSPC:
 		if op.Kind == vfs.OpWrite {
 			end := (op.Off + d.p.rand.Int64N(op.N+1)) / pageSize * pageSize
-			return vfs.ShortWrite{int(max(end-op.Off, 0)), d.errno}
+			return vfs.ShortWrite{N: int(max(end-op.Off, 0)), Err: d.errno}
 		}
 		_, exists := d.p.fs.Inspect(op.Name)
 		if op.Kind == vfs.OpAllocate || op.Kind == vfs.OpOpen && !exists && d.p.dir != nil {

@@ -193,7 +193,7 @@ func TestReclaimKeepsTheSegmentOfTheRecoveryPoint(t *testing.T) {
 
 func TestRefusedWriteStaysOutAfterAPowerCut(t *testing.T) {
 	r := startReplica(t, vfs.NewMemFS(1))
-	r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC})
+	r.fs.Fail("write:.log", 1, vfs.ShortWrite{N: 500, Err: syscall.ENOSPC})
 	requireError(t, r.tryAdd(1, 10, 1000), ErrDiskFull)
 	for _, disk := range r.fs.Crashes(50) {
 		requireComplete(t, startReplica(t, disk).log, 0)

@@ -342,7 +342,7 @@ var journalScenarios = map[string]func(*journalRig){
 		r.rounds(1)
 	},
 	"full disk in a round, and a new journal": func(r *journalRig) {
-		r.fs.Fail("write:journal", 1, vfs.ShortWrite{512, syscall.ENOSPC})
+		r.fs.Fail("write:journal", 1, vfs.ShortWrite{N: 512, Err: syscall.ENOSPC})
 		r.rounds(3)
 	},
 	"full disk in a deletion": func(r *journalRig) {

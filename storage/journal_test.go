@@ -146,7 +146,7 @@ func TestJournalGrowsToItsLimit(t *testing.T) {
 
 func TestRefusedWriteIsCutDurablyBeforeTheNextCommit(t *testing.T) {
 	r := newJournalRig(t)
-	r.fs.Fail("write:.log", 1, vfs.ShortWrite{500, syscall.ENOSPC})
+	r.fs.Fail("write:.log", 1, vfs.ShortWrite{N: 500, Err: syscall.ENOSPC})
 	refused := maker{id: journalID(0), value: 900}.batch(t)
 	if _, err := r.logs[0].Append([]wire.Batch{refused}, 0, dirNow); !errors.Is(err, ErrDiskFull) {
 		t.Fatalf("got %v, want a full disk", err)

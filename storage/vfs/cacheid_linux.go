@@ -12,6 +12,8 @@ import (
 	"github.com/teralog/teralog/storage/internal/statefile"
 )
 
+var _ CacheIdentifier = osFS{}
+
 // CacheID implements CacheIdentifier.
 func (osFS) CacheID(dir string) string {
 	var st unix.Statfs_t

@@ -185,3 +185,5 @@ func mincore(b []byte, page int, out func(at int) bool) error {
 	}
 	return nil
 }
+
+var _ CachedMapping = osMapping(nil)

@@ -3,6 +3,8 @@ package integration
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/teralog/teralog/internal/base/build"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 	"github.com/teralog/teralog/wire/rpc"
 )
 
@@ -107,5 +110,73 @@ func TestMirrorOfAnOldSourceIsPromotedOnlyByForce(t *testing.T) {
 		b.must(b.write("orders", "three"))
 		b.holds("orders", "0:one 2:three") // offset 1 marks the fork
 		a.holds("orders", "0:one 1:two")
+	})
+}
+
+// A lackingDialer makes the source refuse some APIs with UNSUPPORTED, as 0.7.0 does at a low feature level.
+type lackingDialer struct {
+	wire.Dialer
+	apis []wire.API
+}
+
+func (d lackingDialer) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := d.Dialer.DialContext(ctx, network, addr)
+	if err != nil || !strings.HasPrefix(addr, "a") {
+		return conn, err
+	}
+	return lackingConn{conn, d.apis}, nil
+}
+
+type lackingConn struct {
+	net.Conn
+	apis []wire.API
+}
+
+// Write turns those requests into one that only the peer listener serves.
+func (c lackingConn) Write(frames []byte) (int, error) {
+	frames = bytes.Clone(frames)
+	le := binary.LittleEndian
+	for rest := frames; len(rest) > 0; rest = rest[4+le.Uint32(rest):] {
+		if slices.Contains(c.apis, wire.API(le.Uint16(rest[4:]))) {
+			le.PutUint16(rest[4:], uint16(peer.APIIntroduce))
+			rest[6] = 0 // the version
+		}
+	}
+	return c.Conn.Write(frames)
+}
+
+func withSourceLacking(t *testing.T, apis []wire.API, f func(a, b *site)) {
+	synctest.Test(t, func(t *testing.T) {
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
+		a := newSite(t, network, store, "a", 1)
+		b := newSite(t, network, store, "b", 1, func(_ *broker.Config, env *broker.Env) { env.Dial = lackingDialer{env.Dial, apis} })
+		a.create("orders", 1)
+		f(a, b)
+	})
+}
+
+func TestSourceWithoutCuts(t *testing.T) {
+	withSourceLacking(t, []wire.API{wire.APIMirrorCut}, func(a, b *site) {
+		a.must(a.write("orders", "one"))
+		a.commit(1)
+		value(a.schedule("moved", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		time.Sleep(40 * time.Second)
+		b.want("offset", b.committed(), 1)
+		b.fails(b.takeover("dr"), "topic orders is in no cut")
+		b.fails(fmt.Errorf("%v", value(b.Health(b.ctx))(b).Findings), "no cuts before feature level 4")
+		b.promote("dr")
+		b.want("pending", []int{a.pending(), b.pending()}, "[0 1]")
+	})
+}
+
+func TestPromotionRefusesDelaysThatCannotMove(t *testing.T) {
+	withSourceLacking(t, []wire.API{wire.APIMirrorCut, wire.APIExportDelays}, func(a, b *site) {
+		id := value(a.schedule("x", time.Hour))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.refusesPromotion("1 for orders/0")
+		time.Sleep(3 * time.Second)
+		a.must(a.CancelDelay(a.ctx, id))
+		b.promote("dr")
 	})
 }

@@ -19,8 +19,6 @@ func Shard(req wire.ListDelaysRequest, limit int, ask func(req, resp wire.Messag
 		switch err := ask(&req, &resp); {
 		case err != nil:
 			return nil, err
-		case len(resp.Targets) > 0: // version 0 has no Search, and lists instead
-			return nil, wire.Errorf(wire.CodeUnsupported, "the cluster is too old to find delayed records by key")
 		case resp.Unreadable > 0:
 			return nil, fmt.Errorf("%w: %d delayed records are unreadable", wire.ErrCorrupt, resp.Unreadable)
 		}

@@ -30,5 +30,4 @@ func TestShard(t *testing.T) {
 	f(nil, nil, response{})
 	f(due(1, 5, 7), nil, response{Matches: due(9, 5, 7), Next: 1, End: 2}, response{Next: 2, End: 3}, response{Matches: due(5, 1), Next: 3, End: 3})
 	f(nil, wire.ErrCorrupt, response{Unreadable: 1})
-	f(nil, wire.CodeUnsupported, response{Targets: make([]wire.DelayTarget, 1)})
 }

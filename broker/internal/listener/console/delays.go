@@ -2,7 +2,6 @@ package console
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 
 	"github.com/teralog/teralog/coord"
@@ -64,9 +63,6 @@ func (b *Broker) listDelays(q *Query) (any, error) {
 		return b.ask(q, shards.States[i].Leader, req, &responses[i])
 	})
 	for i, err := range errs {
-		if errors.Is(err, wire.CodeUnsupported) {
-			return nil, err
-		}
 		page.Incomplete = page.Incomplete || err != nil
 		page.addTargets(image, responses[i].Targets)
 		page.addRecords(image, q.decoder, responses[i].Records, b.recordsHidden(q.request) == "")
