@@ -107,9 +107,12 @@ refuses() { # MESSAGE PLAYBOOK [FLAG...]
 	[[ $(state) == "$before" ]] || fail "$2 has changed something before it failed"
 }
 
+# A broker that fails at each start counts as 0, since systemd keeps giving it new processes.
 pids() {
 	local n
-	for n in "${!machines[@]}"; do on "$n" systemctl show --value -p MainPID teralog; done
+	for n in "${!machines[@]}"; do
+		if on "$n" systemctl is-active -q teralog; then on "$n" systemctl show --value -p MainPID teralog; else echo 0; fi
+	done
 }
 
 state() {
