@@ -17,7 +17,7 @@ const (
 	// stoppedOffsets is from how many offsets on a round takes no further group without members. A
 	// broker's restart concerns nearly all of them at once.
 	stoppedOffsets = 8 * sampleOffsets
-	// restAfter is how many samples in a row must follow no change.
+	// restAfter is how many samples in a row must follow no change, at most.
 	restAfter = 2
 )
 
@@ -271,7 +271,7 @@ func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
 	busy := rebalancing(g.state) || len(g.pending)+len(g.reservedIDs) > 0
 	nearLimit := offsetLimit.Near(len(g.offsets)) || memberLimit.Near(len(g.members))
 	unmeasured := slices.ContainsFunc(sample, func(p wire.GroupPartition) bool { return p.Code != wire.CodeOK })
-	if g.rest.quiet < restAfter || busy || unmeasured || nearLimit {
+	if g.rest.quiet < s.samplesNeeded(g) || busy || unmeasured || nearLimit {
 		return
 	}
 	g.rest.awake = false
@@ -281,6 +281,21 @@ func (s *sampler) maybeRest(g *group, sample []wire.GroupPartition) {
 		g.rest.expiry = s.shard.NewTimer(func() { s.expire(g) })
 	}
 	s.expire(g)
+}
+
+// samplesNeeded returns how many samples in a row must follow no change before g rests. A second one
+// gives the rates of members, improves the estimate of a tiered partition, and finds the dead letters
+// that a restart has hidden.
+func (s *sampler) samplesNeeded(g *group) int {
+	image := s.shard.config.Image()
+	changesLater := func(id wire.TopicID) bool {
+		t := image.TopicByID(id)
+		return t == nil || t.Config.Tiered || wire.IsDeadLetterTopic(t.Name)
+	}
+	if len(g.members) > 0 || g.isShare() || !g.forecast.hasCommitted || slices.ContainsFunc(g.rest.topics, changesLater) {
+		return restAfter
+	}
+	return 1
 }
 
 // expire checks a resting group at the end of its retention, and in between as often as expiry may be late.

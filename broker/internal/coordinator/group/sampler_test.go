@@ -13,9 +13,9 @@ import (
 )
 
 // addOrdersToImage lets groups rest: the check for losses keeps waking those with offsets in an unknown topic.
-func (r *rig) addOrdersToImage() {
+func (r *rig) addOrdersToImage(settings ...wire.Setting) {
 	h := nodetest.New(r.t)
-	h.Must(h.Submit(coord.ImportTopic{Step: coord.ImportBegin, ID: ordersID, Name: "orders", Partitions: int32(r.orders.Partitions), Replication: 1}))
+	h.Must(h.Submit(coord.ImportTopic{Step: coord.ImportBegin, ID: ordersID, Name: "orders", Partitions: int32(r.orders.Partitions), Replication: 1, Settings: settings}))
 	r.image = h.Node.Image()
 }
 
@@ -31,12 +31,12 @@ func TestStoppedGroupsRest(t *testing.T) {
 	for _, name := range []string{"g", "h", "i"} {
 		r.commit(wire.GroupMember{Group: name}, at(0, 40)).ok()
 	}
-	equal(t, "queries for three new groups", queriesInAMinute(), restAfter)
+	equal(t, "queries for three new groups", queriesInAMinute(), 1)
 	equal(t, "queries while nothing changes", queriesInAMinute(), 0)
 
 	d := call(r, func(done func(*wire.GroupDescription, error)) { r.c.Describe("g", done) }).ok()
 	equal(t, "samples in two minutes", len(d.History), 24)
-	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 110_000})
+	equal(t, "the last one", d.History[23].Lag, wire.Lag{Records: 60, Millis: 115_000})
 	var out strings.Builder
 	w := metrics.NewWriter(&out)
 	r.c.WriteMetrics(w)
@@ -46,14 +46,24 @@ func TestStoppedGroupsRest(t *testing.T) {
 	r.changed = []wire.TopicID{ordersID + 1}
 	equal(t, "queries after a change of another topic", queriesInAMinute(), 0)
 	r.changed = []wire.TopicID{ordersID}
-	equal(t, "queries after a change of theirs", queriesInAMinute(), restAfter)
+	equal(t, "queries after a change of theirs", queriesInAMinute(), 1)
 	r.commit(nobody, at(0, 50)).ok()
-	equal(t, "queries after a commit", queriesInAMinute(), restAfter)
+	equal(t, "queries after a commit", queriesInAMinute(), 1)
 
 	r.Advance(54 * time.Minute)
 	equal(t, "groups expired early", len(r.expired), 0)
 	r.Advance(4 * time.Minute)
 	equal(t, "groups expired while they rest", len(r.expired), 2)
+}
+
+// The first sample of a tiered partition is an estimate.
+func TestStoppedGroupOfATieredTopicIsSampledTwice(t *testing.T) {
+	r := newRig(t, 1)
+	r.addOrdersToImage(wire.Setting{Key: "tier", Value: "on"})
+	r.commit(nobody, at(0, 40)).ok()
+	r.lagQueries = 0
+	r.Advance(time.Minute)
+	equal(t, "queries", r.lagQueries, restAfter)
 }
 
 func TestManyStoppedGroupsTakeTurns(t *testing.T) {
