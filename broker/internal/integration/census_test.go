@@ -31,7 +31,7 @@ func takeCensus(root any) map[string]int {
 }
 
 // outsideBroker matches the types of the test's surroundings, and those with the runtime's state.
-var outsideBroker = regexp.MustCompile(`^(storage\.[Mm]em|wire\.[Mm]em|(testing|testcluster|inproc|sync|time|slog|net|reflect)\.)`)
+var outsideBroker = regexp.MustCompile(`^(vfs\.[Mm]em|rpc\.[Mm]em|(testing|testcluster|inproc|sync|time|slog|net|reflect)\.)`)
 
 func (c census) visit(v reflect.Value, field string) {
 	switch v.Kind() {
