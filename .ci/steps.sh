@@ -84,6 +84,6 @@ race() {
 
 # The packages in which goroutines share the most state.
 concurrent=(
-	./mem ./wire ./wire/peer ./wire/rpc ./wire/rpc/transport ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/{task,syncmap}
+	./mem ./wire ./wire/peer ./wire/rpc ./wire/rpc/transport ./raft ./coord ./repl ./repl/internal/pending ./client ./client/internal/sender ./internal/base/{task,syncmap}
 	./broker ./broker/internal/{base/work,base/events,cluster/peernet,listener/kafka}
 )
