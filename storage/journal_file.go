@@ -30,14 +30,15 @@ type journalFile struct {
 	paced    int64  // bytes that WriteShare has written of its segments since
 
 	logs     map[wire.PartitionID]*logCopies // those of which it may hold bytes, even in retired rounds
-	order    []*logCopies                    // the same, by first use
 	released bool                            // one of them is
+	order    []*logCopies                    // those with entries since the last retirement, by their first
 }
 
 // logCopies describe the entries of one log in one file.
 type logCopies struct {
 	segments []segmentCopies // oldest first
 	released bool            // some entries are of bytes that the log no longer has
+	inOrder  bool            // it is in journalFile.order
 }
 
 // segmentCopies describe the entries of one segment in one file.
@@ -72,7 +73,11 @@ func (f *journalFile) track(s *segment, to int64, round uint64) {
 	c := f.logs[s.home.id]
 	if c == nil {
 		c = new(logCopies)
-		f.logs[s.home.id], f.order = c, append(f.order, c)
+		f.logs[s.home.id] = c
+	}
+	if !c.inOrder {
+		c.inOrder = true
+		f.order = append(f.order, c)
 	}
 	if n := len(c.segments); n > 0 && c.segments[n-1].base == s.base && cmp.Or(c.segments[n-1].live.segment, s) == s {
 		c.segments = c.segments[:n-1]

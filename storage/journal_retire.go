@@ -258,7 +258,9 @@ func (j *Journal) retire(size int64) error {
 		for i := range c.segments {
 			c.segments[i].live = copiedSegment{}
 		}
+		c.inOrder = false
 	}
+	f.order = nil
 	if wipe {
 		f.forgetLogs()
 		j.stats.Wipes++
