@@ -21,8 +21,9 @@ func TestFranzGoIsExactlyOnceThroughABlackout(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		c, dialer := &cluster{T: t, ctx: ctx, seeds: []string{"node1:9092"}}, kgo.Dialer(brokers.Net.DialContext)
+		async := []wire.Setting{{Key: "flush", Value: "async"}} // so that the blackout takes records
 		for _, name := range []string{"in", "out"} {
-			c.must(brokers.Call(1, &wire.CreateTopicRequest{Name: name, Partitions: 1}, new(wire.CreateTopicResponse)))
+			c.must(brokers.Call(1, &wire.CreateTopicRequest{Name: name, Partitions: 1, Settings: async}, new(wire.CreateTopicResponse)))
 		}
 		input := func(values ...string) {
 			producer := c.franz(dialer, kgo.DefaultProduceTopic("in"))
