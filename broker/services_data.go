@@ -207,7 +207,8 @@ func (b *Broker) mirrorService() (service, error) {
 // backlogService keeps topics from outrunning their backlog.groups.
 func (b *Broker) backlogService() (service, error) {
 	s := backlog.New(backlog.Config{
-		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Changes: b.coordinators.Changes, QuotaNearlyFull: b.tenantUsage.NearlyFull,
+		Node: b.node, Data: b.data, Tier: b.tier, Work: b.work, Changes: b.coordinators.Changes,
+		QuotaNearlyFull: b.tenantUsage.NearlyFull, AnyQuotaNearlyFull: b.tenantUsage.AnyNearlyFull,
 	})
 	b.backlogs = s
 	b.data.CheckBacklog, b.tier.Committed = s.Admit, s.Committed

@@ -92,19 +92,21 @@ func (p population) write(id wire.PartitionID, txnID string) {
 	for n := range int32(2) {
 		o := wire.BuilderOptions{Topic: id.Topic, Producer: producer.ID, ProducerEpoch: producer.Epoch, BaseSequence: n, Transactional: true}
 		req := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, TxnID: txnID, Batches: []wire.Batch{c.keyedBatch(o, make([]byte, 1200))}}
-		var send func(wire.Message, func(error))
-		send = func(resp wire.Message, done func(error)) {
-			p.client.callLeader(id, req, resp, func(err error) {
-				if err != nil || resp.(*wire.ProduceResponse).Results[0].Code != wire.CodeOK {
-					c.backOff(func() { send(resp, done) })
-					return
-				}
-				done(nil)
-			})
-		}
-		p.await(req, send)
+		c.await("a record is being written", func(done func()) { p.produce(id, req, done) })
 	}
 	p.askShard(coord.TransactionsTopic, txnID, &wire.EndTxnRequest{Producer: producer, Commit: true})
+}
+
+// produce repeats a request until it succeeds.
+func (p population) produce(id wire.PartitionID, req *wire.ProduceRequest, done func()) {
+	resp := new(wire.ProduceResponse)
+	p.client.callLeader(id, req, resp, func(err error) {
+		if err != nil || resp.Results[0].Code != wire.CodeOK {
+			p.c.backOff(func() { p.produce(id, req, done) })
+			return
+		}
+		done()
+	})
 }
 
 func (p population) commit(group string, id wire.PartitionID) {

@@ -29,6 +29,7 @@ var simulated = regexp.MustCompile(`^sim/|/steps\.go:|^storage/vfs/memfs`)
 // exempt gives the reason for each file or folder whose work may grow.
 var exempt = map[string]string{
 	"broker/internal/cluster/liveness/series.go": "it works on 24 samples, whose ages depend on timing; its callers are counted",
+	"broker/internal/cluster/liveness/trial.go":  "it runs once for each heartbeat after a trial, which depends on timing",
 	"internal/base/cow/":                         "it works on chunks of up to 256 entries",
 	"storage/internal/index/":                    "it works on a page of entries, which is fuller in the longer internal logs",
 	"wire/append.go":                             "its callers are counted",

@@ -33,6 +33,8 @@ type Config struct {
 
 	// QuotaNearlyFull reports whether the quota of stored bytes is about to refuse a topic's writes.
 	QuotaNearlyFull func(*coord.Topic) bool
+	// AnyQuotaNearlyFull reports whether that may hold for any topic.
+	AnyQuotaNearlyFull func() bool
 }
 
 // A Service watches the topics with backlog.groups, strict queues or a hold on one broker. Its methods are safe for

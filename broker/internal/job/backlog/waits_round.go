@@ -105,6 +105,9 @@ func (w *Waits) followSpace(image *coord.Image) {
 		}
 	}
 	diskFilled := slices.ContainsFunc(w.rounds.lowDirs, func(dir *storage.Dir) bool { return !slices.Contains(before.lowDirs, dir) })
+	if !diskFilled && !w.AnyQuotaNearlyFull() {
+		return
+	}
 	var urgent []wire.TopicID
 	for _, id := range w.topics() {
 		if t := image.TopicByID(id); t != nil && w.QuotaNearlyFull(t) {

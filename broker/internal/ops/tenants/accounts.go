@@ -55,6 +55,8 @@ type status struct {
 	refused int64
 }
 
+func (a *account) nearlyFull() bool { return a.status().share() >= 0.95 }
+
 func (a *account) status() status {
 	a.mu.Lock()
 	defer a.mu.Unlock()

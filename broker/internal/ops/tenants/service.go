@@ -67,7 +67,17 @@ func (s *Service) Limits(t *coord.Topic) bool {
 // NearlyFull reports whether t counts for a tenant that has used 95 % of its quota.
 func (s *Service) NearlyFull(t *coord.Topic) bool {
 	a := s.directory.Load().account(t)
-	return a != nil && a.status().share() >= 0.95
+	return a != nil && a.nearlyFull()
+}
+
+// AnyNearlyFull reports whether NearlyFull holds for the topics of some tenant.
+func (s *Service) AnyNearlyFull() bool {
+	for _, a := range s.directory.Load().accounts {
+		if a.nearlyFull() {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *Service) delayTarget(t *coord.Topic) *coord.Topic {

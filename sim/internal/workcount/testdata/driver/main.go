@@ -16,8 +16,11 @@ func main() {
 	size, err := strconv.Atoi(os.Args[1])
 	must(err)
 	workload := clustersim.RunPopulated
-	if os.Getenv("WORKLOAD") == "mirrored" {
+	switch os.Getenv("WORKLOAD") {
+	case "mirrored":
 		workload = clustersim.RunMirrored
+	case "unread":
+		workload = clustersim.RunUnread
 	}
 	report := workload(size, func(phase string, run func()) {
 		dir := filepath.Join(os.Args[2], phase)
