@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,9 @@ import (
 	"github.com/teralog/teralog/broker/internal/security/auth"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/rules/mirrorcheck"
 	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
@@ -24,7 +27,7 @@ import (
 )
 
 // securedSites is twoSites with logins and Kafka listeners.
-func securedSites(t *testing.T, f func(a, b *site)) {
+func securedSites(t *testing.T, f func(a, b *site), standby ...testcluster.Option) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	logins := func(c *broker.Config, _ *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
@@ -34,7 +37,22 @@ func securedSites(t *testing.T, f func(a, b *site)) {
 		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a := newSite(t, network, store, "a", 1, logins)
 		a.create("orders", 1)
-		f(a, newSite(t, network, store, "b", 1, logins))
+		f(a, newSite(t, network, store, "b", 1, append([]testcluster.Option{logins}, standby...)...))
+	})
+}
+
+func TestOpenClusterRefusesASourceWithLogins(t *testing.T) {
+	securedSites(t, func(a, open *site) {
+		for _, acls := range []bool{false, true} {
+			spec := a.accessSpec("dr")
+			spec.ACLs, spec.Failback = acls, false
+			open.fails(open.CreateMirror(open.ctx, spec), "the source requires logins")
+			plan := value(open.Operator().Mirrors().Plan(open.ctx, spec))(open)
+			open.want("the dry run blocks", slices.ContainsFunc(plan.Notes, func(n mirrorcheck.Note) bool { return n.Blocks && n.Subject == "logins" }), true)
+		}
+		open.want("mirrors", len(value(open.ListMirrors(open.ctx))(open)), 0)
+	}, func(c *broker.Config, _ *broker.Env) {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "none", "", false
 	})
 }
 
@@ -126,7 +144,6 @@ func TestAccessFollowsTheSource(t *testing.T) {
 		a.must(a.SetPassword(a.ctx, "ann", "second"))
 		a.must(a.DeleteUser(a.ctx, "bob"))
 		a.must(a.DeleteUser(a.ctx, "own"))
-		a.must(a.DeleteACLs(a.ctx, mayRead("bob", "orders"), mayRead("own", "orders")))
 		b.settle("dr")
 		b.wantLogin("ann", "second", true)
 		b.wantLogin("bob", "first", false)

@@ -51,6 +51,7 @@ func TestMirrorLogsInWithTokens(t *testing.T) {
 				wire.ACL{Principal: "role:team", Type: wire.ResourceGroup, Name: "*", Op: wire.OpDescribe}))
 			tokenURL, dials := "", new(atomic.Int64)
 			b := newSite(t, network, store, "b", 1, func(c *broker.Config, env *broker.Env) {
+				c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
 				c.MirrorTokenURL, env.Dial = tokenURL, sourceDials{env.Dial, dials}
 			})
 			spec := a.spec("dr")

@@ -91,6 +91,19 @@ func (c Copier) NoteProtections(co *task.Coro, topics []string) error {
 	return c.store(co, report)
 }
 
+// CheckLogins refuses to copy a Teralog cluster that requires logins into one that does not.
+func (c Copier) CheckLogins(co *task.Coro) error {
+	if c.Logins.Required || c.FromKafka() || c.Access.User == "" && c.Access.Cert == "" { // such a source admits no mirror without a login
+		return nil
+	}
+	var source manageapi.Entries
+	err := c.Upstream.Manage(co, manageapi.MirrorGroupSettings, manageapi.EntriesRequest{Cluster: c.Cluster, VersionOnly: true}, &source)
+	if err == nil && source.Logins.Required {
+		return host.Refusef("the source requires logins and this cluster does not, so anyone could read the copies; set auth on every broker here first")
+	}
+	return err
+}
+
 // weaknesses says where this cluster would guard access or audit less than the source did.
 func (r accessReport) weaknesses(h *host.Host) []string {
 	if lacks := missing(r.Protections, protections(h)); len(lacks) > 0 {

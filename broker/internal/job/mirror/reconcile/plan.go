@@ -47,6 +47,7 @@ func Plan(co *task.Coro, s *host.Host, spec wire.MirrorSpec) (*mirrorcheck.Plan,
 	if err == nil && rec.FromKafka() {
 		err = co.Steps(p.sampleTopics, p.inspectBrokers, p.inspectCluster, p.listACLs)
 	} else if err == nil {
+		p.blocker("logins", p.r.copier().CheckLogins(co))
 		err = p.listACLs(co)
 	}
 	if err != nil {
@@ -290,6 +291,9 @@ const checkFor = 10 * time.Second
 
 func (r *round) checkSource(co *task.Coro) error {
 	err := co.Steps(r.listSource, r.checkReplacement, r.syncTopics)
+	if err == nil && r.State != wire.MirrorDraining { // a promotion must stay possible
+		err = r.copier().CheckLogins(co)
+	}
 	if err == nil && r.FromKafka() {
 		err = access.KafkaCopier(r.copier()).Sync(co)
 	} else if err == nil && r.State == wire.MirrorDraining {
