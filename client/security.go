@@ -48,10 +48,11 @@ func (c *Client) AlterRoles(ctx context.Context, name string, grant, revoke []st
 	return sendChange(ctx, c.askAny, req, new(wire.AlterUserResponse))
 }
 
-// DeleteUser deletes a user and ends its connections. Its ACLs and quota remain, and apply
-// to any later user of that name; Operator.RemoveUser also removes what it was allowed.
+// DeleteUser deletes a user with the ACLs that allow it something, and ends its connections.
+// It is Operator.RemoveUser without options.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
-	return c.alterUser(ctx, wire.UserDelete, wire.User{Name: name}, "")
+	_, err := c.Operator().RemoveUser(ctx, name, RemoveUserOptions{})
+	return err
 }
 
 func (c *Client) alterUser(ctx context.Context, action wire.UserAction, u wire.User, password string) (err error) {

@@ -67,7 +67,7 @@ func (o Operator) RemoveUser(ctx context.Context, name string, options RemoveUse
 			return RemovedUser{}, err
 		}
 	}
-	return rules, o.DeleteUser(ctx, name)
+	return rules, o.alterUser(ctx, wire.UserDelete, wire.User{Name: name}, "")
 }
 
 // checkNoDelaysOf returns an error unless every shard has said that it has no records of user.
