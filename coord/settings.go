@@ -145,7 +145,7 @@ type TopicConfig struct {
 	// built-in periods, which wait for groups and queues. A period that a user has set does not.
 	RetentionWaits, TombstonesWait bool
 
-	AllowsRepartition bool // partitions may be added although the topic is compacted and has records
+	AllowsRepartition bool // see KeyRepartition
 
 	chosen settingSet // see Chosen
 }
@@ -321,12 +321,12 @@ var baseSettings = []TopicSetting{
 	compressionSetting,
 }
 
-// KeyRepartition is the topic setting that permits adding partitions to a compacted topic with records.
+// KeyRepartition is the topic setting that permits a compacted topic to have records from before its partitions were added.
 const KeyRepartition = "compaction.repartition"
 
 var level7Settings = []TopicSetting{
 	toggle(KeyRepartition, "refuse", "allow", func(c *TopicConfig) *bool { return &c.AllowsRepartition },
-		"whether partitions may be added while the topic is compacted and has records; a key that moves then keeps its old value in its old partition"),
+		"whether a compacted topic may have records from before partitions were added; a key that moves keeps its old value in its old partition"),
 }
 
 // TopicSettings lists every key a topic's settings may have, ascending.

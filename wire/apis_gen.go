@@ -92,7 +92,7 @@ var apis = [...]apiRow{
 	14:                 {"Command", 0, 0, nil, nil, 1},
 	15:                 {"BrokerHeartbeat", 0, 3, nil, nil, 1},
 	16:                 {"PullMetadata", 0, 0, nil, nil, 1},
-	17:                 {"DescribeReplicas", 0, 0, nil, nil, 4},
+	17:                 {"DescribeReplicas", 0, 1, nil, nil, 4},
 	APIFindCoordinator: {"FindCoordinator", 0, 0, fresh[FindCoordinatorRequest], fresh[FindCoordinatorResponse], 1},
 	APIJoinGroup:       {"JoinGroup", 0, 0, fresh[JoinGroupRequest], fresh[JoinGroupResponse], 40},
 	APISyncGroup:       {"SyncGroup", 0, 0, fresh[SyncGroupRequest], fresh[SyncGroupResponse], 2},

@@ -546,6 +546,9 @@ func (*DescribeReplicasRequest) API() API { return APIDescribeReplicas }
 func (m *DescribeReplicasRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Index)
 	dst = AppendSlice(dst, m.Partitions, appendPartitionID)
+	if v >= 1 {
+		dst = AppendBool(dst, m.BeforeGrowth)
+	}
 	return dst
 }
 
@@ -553,6 +556,10 @@ func (m *DescribeReplicasRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *DescribeReplicasRequest) Decode(r *Reader, v Version) {
 	m.Index = Offset(r.I64())
 	m.Partitions = ReadSlice(r, m.Partitions, leastPartitionID, decodePartitionID)
+	m.BeforeGrowth = false
+	if v >= 1 {
+		m.BeforeGrowth = r.Bool()
+	}
 }
 
 func leastPartitionID(*PartitionID) int { return 12 }

@@ -4,10 +4,12 @@ import "github.com/teralog/teralog/wire"
 
 // DescribeReplicasRequest asks another broker for the state of its replicas.
 //
-//wire:api 17 memory=4
+//wire:api 17 versions=0-1 memory=4
+//wire:since 1 BeforeGrowth
 type DescribeReplicasRequest struct {
-	Index      wire.Offset // the broker first applies the metadata up to this entry
-	Partitions []wire.PartitionID
+	Index        wire.Offset // the broker first applies the metadata up to this entry
+	Partitions   []wire.PartitionID
+	BeforeGrowth bool // End leaves out the records since partitions were last added to the topic
 }
 
 // DescribeReplicasResponse has one description per partition, in request order.

@@ -218,6 +218,32 @@ func TestCompactedTopicWithRecordsKeepsItsPartitions(t *testing.T) {
 	}, withKafka)
 }
 
+func TestRecordsFromBeforeAGrowthPreventCompaction(t *testing.T) {
+	withCluster(t, 3, func(r clusterRig) {
+		ctx := r.t.Context()
+		compact := func(topic string, dryRun bool, more ...string) error {
+			return r.client.AlterTopic(ctx, topic, client.TopicChange{Set: settingsFrom(append(more, "cleanup.policy=compact")...), ValidateOnly: dryRun})
+		}
+		for _, name := range []string{"empty", "trimmed", "allowed"} {
+			r.createPlain(name)
+			if name != "empty" {
+				r.write(name, 0, 1)
+			}
+			r.ok(r.client.AddPartitions(ctx, name, 3, false))
+			r.write(name, 1, 2)
+		}
+		r.ok(compact("empty", false))
+		for _, dryRun := range []bool{true, false} {
+			r.wantError(compact("trimmed", dryRun), "records from before it gained partitions")
+		}
+		r.ok(r.client.AlterTopic(ctx, "trimmed", client.TopicChange{Set: settingsFrom("retention.age=30d")}))
+		_, err := r.client.Trim(ctx, "trimmed", 0, 1)
+		r.ok(err)
+		r.ok(compact("trimmed", false))
+		r.ok(compact("allowed", false, coord.KeyRepartition+"=allow"))
+	})
+}
+
 func TestCopyOfACompactedTopicGrowsWithItsSource(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		a.must(a.AlterTopic(a.ctx, "orders", client.TopicChange{Set: settingsFrom("cleanup.policy=compact", coord.KeyRepartition+"=allow")}))

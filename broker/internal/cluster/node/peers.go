@@ -137,7 +137,7 @@ func (n *Node) serveDescribeReplicas(c *rpc.Call) {
 		var resp peer.DescribeReplicasResponse
 		image := n.Image()
 		for _, id := range req.Partitions {
-			resp.Replicas = append(resp.Replicas, n.DescribeReplica(image, id))
+			resp.Replicas = append(resp.Replicas, n.DescribeReplica(image, id, req.BeforeGrowth))
 		}
 		c.Reply(&resp)
 	})

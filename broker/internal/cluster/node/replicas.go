@@ -160,8 +160,8 @@ func (n *Node) replicaFailure(id wire.PartitionID) error {
 	return n.reconciler.Failure(id)
 }
 
-// DescribeReplica describes this broker's copy of a partition.
-func (n *Node) DescribeReplica(image *coord.Image, id wire.PartitionID) wire.PartitionDescription {
+// DescribeReplica describes this broker's copy of a partition. beforeGrowth is as in peer.DescribeReplicasRequest.
+func (n *Node) DescribeReplica(image *coord.Image, id wire.PartitionID, beforeGrowth bool) wire.PartitionDescription {
 	_, err := n.Leader(id)
 	d := DescribeFromMetadata(image, id, wire.CodeOf(err))
 	if p := n.set.Replica(id); p != nil {
@@ -169,8 +169,22 @@ func (n *Node) DescribeReplica(image *coord.Image, id wire.PartitionID) wire.Par
 		d.Code, d.Directory = wire.CodeOf(cmp.Or(v.Err, err, v.Log.Unreadable())), p.Dir().ID()
 		d.Start, d.Committed, d.End = n.config.Archive.Start(n.Image(), id, v.Start), v.Committed, v.End
 		d.Bytes, d.GreatestTime, d.LastAppendTime = v.Log.Bytes(), v.Log.GreatestTime(), v.Log.LastAppendTime()
+		if beforeGrowth {
+			d.End = min(d.End, growthFence(image.TopicByID(id.Topic), id.Partition, v))
+		}
 	}
 	return d
+}
+
+// growthFence returns the offset at which a partition's log was when t last gained partitions, or 0.
+func growthFence(t *coord.Topic, partition int32, v *repl.View) (fence wire.Offset) {
+	if t == nil || len(t.Growths) == 0 {
+		return 0
+	}
+	if epochs := t.Growths[len(t.Growths)-1].Epochs; int(partition) < len(epochs) {
+		_, fence = v.Log.EpochEnd(epochs[partition] - 1)
+	}
+	return fence
 }
 
 // DescribeFromMetadata describes a partition from the metadata alone.

@@ -54,7 +54,7 @@ func (s *Topics) DescribeIn(image *coord.Image, names []string, done func([]wire
 		}
 		topics = append(topics, d)
 	}
-	s.describePartitions(image, ids, describeTimeout, func(all []wire.PartitionDescription) {
+	s.describePartitions(image, ids, false, describeTimeout, func(all []wire.PartitionDescription) {
 		for i := range topics {
 			n := len(topics[i].Replicas)
 			topics[i].Partitions, all = all[:n:n], all[n:]
@@ -92,12 +92,12 @@ func appendPartitionIDs(ids []wire.PartitionID, t *coord.Topic) []wire.Partition
 
 // describePartitions asks the leaders for the state of partitions that are in
 // image. The result is parallel to ids, with -1 for what is not known in time.
-func (s *Topics) describePartitions(image *coord.Image, ids []wire.PartitionID, timeout time.Duration, done func([]wire.PartitionDescription)) {
+func (s *Topics) describePartitions(image *coord.Image, ids []wire.PartitionID, beforeGrowth bool, timeout time.Duration, done func([]wire.PartitionDescription)) {
 	all, byLeader := make([]wire.PartitionDescription, len(ids)), map[wire.NodeID][]int{}
 	for i, id := range ids {
 		switch leader := image.Partition(id).Leader; leader {
 		case s.Node.ID():
-			all[i] = s.Node.DescribeReplica(image, id)
+			all[i] = s.Node.DescribeReplica(image, id, beforeGrowth)
 		case wire.NoNode:
 			all[i] = node.DescribeFromMetadata(image, id, wire.CodeOffline)
 		default:
@@ -107,7 +107,7 @@ func (s *Topics) describePartitions(image *coord.Image, ids []wire.PartitionID, 
 	responded := work.Countdown(len(byLeader)+1, func() { done(all) })
 	defer responded()
 	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		req, resp := &peer.DescribeReplicasRequest{Index: image.Version()}, new(peer.DescribeReplicasResponse)
+		req, resp := &peer.DescribeReplicasRequest{Index: image.Version(), BeforeGrowth: beforeGrowth}, new(peer.DescribeReplicasResponse)
 		for _, i := range byLeader[leader] {
 			req.Partitions = append(req.Partitions, ids[i])
 		}

@@ -93,7 +93,7 @@ func (s *Topics) ChangeAs(who *admission.Caller, cmd coord.Command, done func(co
 			done(coord.Result{}, err)
 			return
 		}
-		s.CheckRepartition(s.Node.Image(), cmd, func(err error) {
+		s.CheckRepartition(nil, cmd, func(err error) {
 			if err != nil {
 				done(coord.Result{}, err)
 				return
@@ -162,7 +162,7 @@ func (s *Topics) submit(cmd coord.Command, done func(coord.Result, error)) {
 		if t := image.TopicByID(r.Topic); t != nil && err == nil {
 			ids = appendPartitionIDs(nil, t)
 		}
-		s.describePartitions(image, ids, leadersTimeout, func([]wire.PartitionDescription) {
+		s.describePartitions(image, ids, false, leadersTimeout, func([]wire.PartitionDescription) {
 			s.ConfirmSettings(stored, func(unconfirmed error) {
 				s.changes.Add(-1)
 				if unconfirmed != nil {

@@ -94,12 +94,18 @@ func (s *Service) Plan(who *admission.Caller, req manageapi.FileRequest, done fu
 	})
 }
 
-// checkRepartitions calls done with the error of the first step that could not add its partitions.
+// checkRepartitions calls done with the error of the first step that admin.Topics.CheckRepartition refuses.
 // Only the leaders know whether a topic has records, so a rehearsal cannot tell.
 func (s *Service) checkRepartitions(outcome *coord.Image, steps []step, file string, done func(error)) {
 	at := slices.IndexFunc(steps, func(s step) bool {
-		add, ok := s.write.(coord.AddPartitions)
-		return ok && outcome.TopicByID(add.ID).Config.Cleanup.Compacts()
+		switch c := s.write.(type) {
+		case coord.AddPartitions:
+			return outcome.TopicByID(c.ID).Config.Cleanup.Compacts()
+		case coord.AlterTopic:
+			t := outcome.TopicByID(c.ID)
+			return t != nil && len(t.Growths) > 0 && t.Config.Cleanup.Compacts()
+		}
+		return false
 	})
 	if at < 0 {
 		done(nil)
