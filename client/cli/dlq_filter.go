@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 )
 
 const letterFilterHelp = `
@@ -67,21 +68,21 @@ func (f *letterFilter) matches(l *client.DeadLetter) bool {
 }
 
 func (c letterCondition) values(l *client.DeadLetter, d *recordDecoder) (values []string, known bool) {
-	forms := func(stored []byte) []string {
-		if text := d.decode(stored).Text(); text != nil {
+	forms := func(isKey bool, stored []byte) []string {
+		if text := d.decode(schemaregistry.Subject{Topic: l.Topic, Key: isKey}, stored).Text(); text != nil {
 			return []string{string(stored), string(text)}
 		}
 		return []string{string(stored)}
 	}
 	switch c.field {
 	case "":
-		return slices.Concat(forms(l.Key), forms(l.Value), []string{l.Reason}), true
+		return slices.Concat(forms(true, l.Key), forms(false, l.Value), []string{l.Reason}), true
 	case "key":
-		return forms(l.Key), true
+		return forms(true, l.Key), true
 	case "key-hex":
 		return []string{string(l.Key)}, true
 	case "value":
-		return forms(l.Value), true
+		return forms(false, l.Value), true
 	case "reason":
 		return []string{l.Reason}, true
 	case "topic":

@@ -11,6 +11,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/schema/recordjson"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 )
 
 const formatHelp = `%t topic, %p partition, %o offset, %k key, %v or %s value, %h headers, %T or %d time in ms,
@@ -66,10 +67,11 @@ var formatEncodings = map[string]func(dst, b []byte) []byte{
 func verbFormatter(verb string, d *recordDecoder) formatter {
 	verb = strings.NewReplacer("%s", "%v", "%S", "%V", "%d", "%T").Replace(verb)
 	number, encode := formatNumbers[verb], formatEncodings[verb[min(2, len(verb)):]]
-	if len(verb) == 2 {
-		encode = func(dst, b []byte) []byte { return append(dst, d.shown(b)...) }
-	}
 	switch {
+	case verb == "%k":
+		return func(dst []byte, m *client.Message) []byte { return append(dst, d.shown(keyOf(m), m.Key)...) }
+	case verb == "%v":
+		return func(dst []byte, m *client.Message) []byte { return append(dst, d.shown(valueOf(m), m.Value)...) }
 	case number != nil:
 		return func(dst []byte, m *client.Message) []byte { return strconv.AppendInt(dst, number(m), 10) }
 	case encode != nil && strings.HasPrefix(verb, "%k"):
@@ -113,15 +115,15 @@ type recordFormat struct {
 func (f recordFormat) appendRecord(dst []byte, m *client.Message) []byte {
 	switch f.name {
 	case "raw":
-		return append(append(dst, f.decoder.shown(m.Value)...), '\n')
+		return append(append(dst, f.decoder.shown(valueOf(m), m.Value)...), '\n')
 	case "jsonl", "json":
 		return recordjson.AppendLine(dst, &recordjson.Record{
 			Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Time: m.Time, AppendTime: m.AppendTime, Epoch: m.LeaderEpoch,
-			Key: m.Key, Value: m.Value, Headers: m.Headers, DecodedKey: f.decoded(m.Key), DecodedValue: f.decoded(m.Value),
+			Key: m.Key, Value: m.Value, Headers: m.Headers, DecodedKey: f.decoded(keyOf(m), m.Key), DecodedValue: f.decoded(valueOf(m), m.Value),
 		})
 	}
 	dst = fmt.Appendf(dst, "%d@%d\t%s\t", m.Partition, m.Offset, formatTime(m.Time))
-	dst = f.appendDecoded(dst, m.Key)
+	dst = f.appendDecoded(dst, keyOf(m), m.Key)
 	for _, h := range m.Headers {
 		dst = append(dst, '\t')
 		if h.Key == nil { // the key of a header is never null
@@ -132,11 +134,11 @@ func (f recordFormat) appendRecord(dst []byte, m *client.Message) []byte {
 		dst = f.appendField(dst, h.Value)
 	}
 	dst = append(dst, '\t')
-	return append(f.appendDecoded(dst, m.Value), '\n')
+	return append(f.appendDecoded(dst, valueOf(m), m.Value), '\n')
 }
 
-func (f recordFormat) decoded(stored []byte) (d recordjson.Decoded) {
-	switch r := f.decoder.decode(stored); {
+func (f recordFormat) decoded(of schemaregistry.Subject, stored []byte) (d recordjson.Decoded) {
+	switch r := f.decoder.decode(of, stored); {
 	case r.Err != nil:
 		d.Error = printable(r.Err.Error())
 	case r.JSON != nil:
@@ -147,8 +149,8 @@ func (f recordFormat) decoded(stored []byte) (d recordjson.Decoded) {
 }
 
 // appendDecoded appends a key or a value in the text format.
-func (f recordFormat) appendDecoded(dst, stored []byte) []byte {
-	switch r := f.decoder.decode(stored); {
+func (f recordFormat) appendDecoded(dst []byte, of schemaregistry.Subject, stored []byte) []byte {
+	switch r := f.decoder.decode(of, stored); {
 	case r.Err != nil:
 		return fmt.Appendf(f.appendField(dst, stored), " (not decoded: %s)", printable(r.Err.Error()))
 	case r.JSON != nil:

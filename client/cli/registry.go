@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/cli/flagset"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
@@ -92,9 +94,17 @@ func (d *recordDecoder) open(ctx context.Context, f *flags) error {
 
 func (d *recordDecoder) close() { d.registry.Close() }
 
+func keyOf(m *client.Message) schemaregistry.Subject {
+	return schemaregistry.Subject{Topic: handlertopic.Origin(m.Topic, m.Headers), Key: true}
+}
+
+func valueOf(m *client.Message) schemaregistry.Subject {
+	return schemaregistry.Subject{Topic: handlertopic.Origin(m.Topic, m.Headers)}
+}
+
 // decode warns once of each reason, for the formats that have no place for one.
-func (d *recordDecoder) decode(stored []byte) schemaregistry.Result {
-	r := d.decoder.Decode(stored)
+func (d *recordDecoder) decode(of schemaregistry.Subject, stored []byte) schemaregistry.Result {
+	r := d.decoder.Decode(of, stored)
 	if r.Err != nil && len(d.warned) < maxWarnedReasons && !d.warned[r.Err.Error()] {
 		d.warned[r.Err.Error()] = true
 		fmt.Fprintf(d.notes, "warning: some keys or values are not decoded: %s\n", printable(r.Err.Error()))
@@ -103,8 +113,8 @@ func (d *recordDecoder) decode(stored []byte) schemaregistry.Result {
 }
 
 // shown returns the JSON of framed bytes, and other bytes as they are.
-func (d *recordDecoder) shown(stored []byte) []byte {
-	if r := d.decode(stored); r.JSON != nil {
+func (d *recordDecoder) shown(of schemaregistry.Subject, stored []byte) []byte {
+	if r := d.decode(of, stored); r.JSON != nil {
 		return r.JSON
 	}
 	return stored

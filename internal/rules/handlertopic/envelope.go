@@ -132,6 +132,18 @@ func (e *Envelope) history(flags int) []wire.Header {
 	return headers
 }
 
+// Origin returns the topic to which a record of a topic was first written.
+func Origin(topic string, headers []wire.Header) string {
+	if wire.IsRetryTopic(topic) || wire.IsDeadLetterTopic(topic) {
+		for _, h := range slices.Backward(headers) {
+			if string(h.Key) == envelopeHeaders[0] {
+				return string(h.Value)
+			}
+		}
+	}
+	return topic
+}
+
 // Open undoes Seal, or returns false for any other record. The result may alias r.
 func Open(r wire.Record) (e Envelope, ok bool) {
 	own := max(len(r.Headers)-len(envelopeHeaders), 0)

@@ -61,13 +61,29 @@ func (r Result) Text() []byte {
 	return r.JSON
 }
 
+// A Subject says whose key or value some bytes are. For a retry or a dead letter, Topic is that of the original record.
+type Subject struct {
+	Topic string
+	Key   bool
+}
+
+var (
+	// ErrUnavailable matches the error of bytes that may be decodable later, since the fault is not theirs.
+	ErrUnavailable = errors.New("the schema is unavailable")
+	// ErrNeedsScan matches the error of Keys if only the decoded keys of all records can tell which stand for a text.
+	ErrNeedsScan = errors.New("the stored form of such a key cannot be derived from its text")
+)
+
+// IsFramed reports whether stored bytes begin like those of a serializer.
+func IsFramed(stored []byte) bool { return schemaID(stored) != 0 }
+
 // Decode decodes a key or a value.
-func (d *Decoder) Decode(stored []byte) Result { return d.decode(stored, false) }
+func (d *Decoder) Decode(of Subject, stored []byte) Result { return d.decode(of, stored, false) }
 
 // DecodeHead decodes the beginning of a key or a value. The JSON may end anywhere, so it is only for display.
-func (d *Decoder) DecodeHead(head []byte) Result { return d.decode(head, true) }
+func (d *Decoder) DecodeHead(of Subject, head []byte) Result { return d.decode(of, head, true) }
 
-func (d *Decoder) decode(stored []byte, isHead bool) Result {
+func (d *Decoder) decode(of Subject, stored []byte, isHead bool) Result {
 	id := schemaID(stored)
 	if d == nil || id == 0 {
 		return Result{}

@@ -30,8 +30,9 @@ const (
 // A failure is an error of the registry or the way to it, whereas other errors concern one schema.
 type failure struct{ error }
 
-func (f failure) Error() string { return "the schema registry failed: " + f.error.Error() }
-func (f failure) Unwrap() error { return f.error }
+func (f failure) Error() string        { return "the schema registry failed: " + f.error.Error() }
+func (f failure) Unwrap() error        { return f.error }
+func (f failure) Is(target error) bool { return target == ErrUnavailable }
 
 var (
 	errNotFound     = errors.New("not in the registry")

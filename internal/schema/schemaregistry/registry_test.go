@@ -88,7 +88,7 @@ func describe(r Result) string {
 // shows expects a result that begins with want, or with an empty want no result.
 func (r *rig) shows(stored, want string) {
 	r.t.Helper()
-	if got := describe(r.page().Decode([]byte(stored))); !strings.HasPrefix(got, want) || want == "" && got != "" {
+	if got := describe(r.page().Decode(Subject{}, []byte(stored))); !strings.HasPrefix(got, want) || want == "" && got != "" {
 		r.t.Errorf("%q gives %s; want %s", stored, got, want)
 	}
 }
@@ -136,7 +136,7 @@ func TestFormats(t *testing.T) {
 		r.shows(plain+strings.Repeat("[", 10_001)+strings.Repeat("]", 10_001), "error: schema 6: invalid JSON")
 
 		for head, want := range map[string]string{order + "\x14abc": `{"id":"abc`, plain + `{"a":"b`: `{"a":"b`, proto + "\x00" + field(1, "x") + "\x12\x09": `{"s":"x"`} {
-			if got := describe(r.page().DecodeHead([]byte(head))); !strings.HasPrefix(got, want) {
+			if got := describe(r.page().DecodeHead(Subject{}, []byte(head))); !strings.HasPrefix(got, want) {
 				r.t.Errorf("the head %q gives %s; want %s", head, got, want)
 			}
 		}
@@ -158,7 +158,7 @@ func TestUnusableSchemas(t *testing.T) {
 	inBubble(t, func(r *rig) {
 		f := func(v version, want string) {
 			r.t.Helper()
-			if got := describe(r.page().Decode([]byte(r.Add("s", v) + "\x00"))); !strings.Contains(got, want) {
+			if got := describe(r.page().Decode(Subject{}, []byte(r.Add("s", v)+"\x00"))); !strings.Contains(got, want) {
 				r.t.Errorf("got %s; want %s", got, want)
 			}
 		}
@@ -243,7 +243,7 @@ func TestSlowRegistryDelaysOnce(t *testing.T) {
 		page := func() (decoded int, took time.Duration) {
 			d, began := r.page(), time.Now()
 			for _, stored := range frames {
-				if d.Decode([]byte(stored)).Err == nil {
+				if d.Decode(Subject{}, []byte(stored)).Err == nil {
 					decoded++
 				}
 			}
@@ -312,7 +312,7 @@ func TestBounds(t *testing.T) {
 
 		nulls := []byte(r.Add("s", version{Text: `{"type":"array","items":"null"}`}) + "\xd0\x0f\x00") // a thousand
 		d := r.registry.Decoder(r.t.Context(), Budget{JSONBytes: 4000})
-		if first, second := d.Decode(nulls), d.Decode(nulls); first.Err != nil || second.Err == nil {
+		if first, second := d.Decode(Subject{}, nulls), d.Decode(Subject{}, nulls); first.Err != nil || second.Err == nil {
 			r.t.Errorf("got %v and %v; want a refusal after the first", first.Err, second.Err)
 		}
 	})
@@ -349,7 +349,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"a":"` + "\u202e" + `"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, frame := range frames {
-			text := r.registry.Decoder(t.Context(), Budget{}).Decode(append([]byte(frame), data...)).JSON
+			text := r.registry.Decoder(t.Context(), Budget{}).Decode(Subject{}, append([]byte(frame), data...)).JSON
 			if text != nil && (!json.Valid(text) || strings.ContainsAny(string(text), "\n\x1b\x7f\u009b\u202e")) {
 				t.Fatalf("%q decodes to %q", data, text)
 			}

@@ -65,7 +65,7 @@ func TestLogin(t *testing.T) {
 		change(&c.Settings)
 		r := New(c)
 		defer r.Close()
-		if got := describe(r.Decoder(t.Context(), Budget{}).Decode(stored)); !strings.Contains(got, want) || strings.Contains(got, "secret") {
+		if got := describe(r.Decoder(t.Context(), Budget{}).Decode(Subject{}, stored)); !strings.Contains(got, want) || strings.Contains(got, "secret") {
 			t.Errorf("got %s; want %s", got, want)
 		}
 	}

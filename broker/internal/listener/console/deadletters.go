@@ -67,7 +67,7 @@ func (b *Broker) listDeadLetters(q *Query) (any, error) {
 		page.Next = max(page.Next, r.Start)
 		page.More = page.Next < r.End
 		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
-			err = page.read(r, q.decoder)
+			err = page.read(r, t.Name, q.decoder)
 		}
 		for _, l := range page.Letters {
 			q.ops.Reveal(0, l.Offset, l.Key.shown()+l.Value.shown())
@@ -98,14 +98,14 @@ func (b *Broker) groupOf(topic string) string {
 var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
 
 // read adds the committed letters of one fetch.
-func (page *DeadLetterPage) read(r *ops.Reader, d *schemaregistry.Decoder) error {
+func (page *DeadLetterPage) read(r *ops.Reader, topic string, d *schemaregistry.Decoder) error {
 	result, err := r.Fetch(page.Next, 256<<10, true)
 	if err != nil {
 		return err
 	}
 	for batch, err := range wire.Batches(result.Data) {
 		if err == nil && !aborted(&result, batch) {
-			err = eachRecord(batch, func(_ wire.Batch, r *wire.Record) error { return page.add(d, r) })
+			err = eachRecord(batch, func(_ wire.Batch, r *wire.Record) error { return page.add(d, topic, r) })
 		}
 		if err != nil {
 			return err
@@ -118,11 +118,12 @@ func (page *DeadLetterPage) read(r *ops.Reader, d *schemaregistry.Decoder) error
 	return nil
 }
 
-func (page *DeadLetterPage) add(d *schemaregistry.Decoder, r *wire.Record) error {
+func (page *DeadLetterPage) add(d *schemaregistry.Decoder, topic string, r *wire.Record) error {
 	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
 		return nil
 	}
-	l := DeadLetter{r.Offset, previewDecoded(d, r.Key, maxKeyBytes), previewDecoded(d, r.Value, maxKeyBytes), historyOf(r.Headers)}
+	key, value := subjects(topic, r.Headers)
+	l := DeadLetter{r.Offset, previewDecoded(d, key, r.Key, maxKeyBytes), previewDecoded(d, value, r.Value, maxKeyBytes), historyOf(r.Headers)}
 	page.Letters, page.Next = append(page.Letters, l), r.Offset+1
 	return nil
 }

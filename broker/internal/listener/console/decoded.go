@@ -3,7 +3,9 @@ package console
 import (
 	"time"
 
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
+	"github.com/teralog/teralog/wire"
 )
 
 // RegistryPatience is how long one request waits for the schema registry in all.
@@ -25,9 +27,15 @@ type Undecoded struct {
 	Why     string `json:"why"` // for the first of them
 }
 
+// subjects returns those of a record's key and value.
+func subjects(topic string, headers []wire.Header) (key, value schemaregistry.Subject) {
+	topic = handlertopic.Origin(topic, headers)
+	return schemaregistry.Subject{Topic: topic, Key: true}, schemaregistry.Subject{Topic: topic}
+}
+
 // previewDecoded is preview for a key or a value, which may be framed.
-func previewDecoded(d *schemaregistry.Decoder, p []byte, limit int) *Bytes {
-	return preview(p, limit).with(d.Decode(p), limit)
+func previewDecoded(d *schemaregistry.Decoder, of schemaregistry.Subject, p []byte, limit int) *Bytes {
+	return preview(p, limit).with(d.Decode(of, p), limit)
 }
 
 // with adds the outcome of decoding to a preview.
@@ -42,16 +50,16 @@ func (b *Bytes) with(r schemaregistry.Result, limit int) *Bytes {
 }
 
 // previewOfHead is previewDecoded for the beginning of size bytes. A negative size is null.
-func previewOfHead(d *schemaregistry.Decoder, head []byte, size int32) *Bytes {
+func previewOfHead(d *schemaregistry.Decoder, of schemaregistry.Subject, head []byte, size int32) *Bytes {
 	switch {
 	case size < 0:
 		return nil
 	case int(size) <= len(head) || len(head) == 0:
-		shown := previewDecoded(d, append([]byte{}, head...), maxKeyBytes)
+		shown := previewDecoded(d, of, append([]byte{}, head...), maxKeyBytes)
 		shown.Size = int(size)
 		return shown
 	}
-	shown := preview(head, len(head)-1).with(d.DecodeHead(head), maxKeyBytes) // one less, so that it counts as cut
+	shown := preview(head, len(head)-1).with(d.DecodeHead(of, head), maxKeyBytes) // one less, so that it counts as cut
 	shown.Size = int(size)
 	if shown.Decoded != nil {
 		shown.Decoded.Cut = true
@@ -64,7 +72,7 @@ func (s *search) matches(p []byte, pattern string) bool {
 	if glob(p, pattern) {
 		return true
 	}
-	r := s.decoder.Decode(p)
+	r := s.decoder.Decode(schemaregistry.Subject{Topic: s.page.Topic}, p)
 	if r.Err != nil {
 		if s.page.Undecoded == nil {
 			s.page.Undecoded = &Undecoded{Why: r.Err.Error()}

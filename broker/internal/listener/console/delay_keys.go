@@ -45,7 +45,8 @@ func (page *DelayPage) addKey(l *lookup, shards *coord.Topic) {
 		return err
 	})
 	page.Incomplete = page.Incomplete || cmp.Or(errs...) != nil
-	key := previewDecoded(l.q.decoder, l.filter.Key, maxKeyBytes)
+	of, _ := subjects(l.topic.Name, nil)
+	key := previewDecoded(l.q.decoder, of, l.filter.Key, maxKeyBytes)
 	for _, m := range delaysearch.Earliest(slices.Concat(found...), maxShownDelays) {
 		page.Records = append(page.Records, shownDelay{m.ID.String(), l.topic.Name, m.ID.Target.Partition, m.ID.Due, key, uint32(max(m.ValueBytes, 0)), m.Staged})
 	}

@@ -95,13 +95,16 @@ func (page *DelayPage) addRecords(image *coord.Image, d *schemaregistry.Decoder,
 		if !withKeys {
 			r.Key = nil
 		}
-		key := previewDecoded(d, r.Key, maxKeyBytes)
+		t := image.TopicByID(r.ID.Target.Topic)
+		if t == nil {
+			continue
+		}
+		of, _ := subjects(t.Name, nil)
+		key := previewDecoded(d, of, r.Key, maxKeyBytes)
 		if len(r.Key) == listedKeyBytes && key.Undecoded != "" { // it may have been cut
-			key = previewOfHead(d, r.Key, listedKeyBytes+1)
+			key = previewOfHead(d, of, r.Key, listedKeyBytes+1)
 			key.Size = listedKeyBytes
 		}
-		if t := image.TopicByID(r.ID.Target.Topic); t != nil {
-			page.Records = append(page.Records, shownDelay{r.ID.String(), t.Name, r.ID.Target.Partition, r.ID.Due, key, r.ValueBytes, false})
-		}
+		page.Records = append(page.Records, shownDelay{r.ID.String(), t.Name, r.ID.Target.Partition, r.ID.Due, key, r.ValueBytes, false})
 	}
 }

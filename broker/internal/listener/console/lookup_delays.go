@@ -59,8 +59,9 @@ func (l *lookup) askShards() {
 
 func (l *lookup) takeDelays(r *lookupRange, resp *wire.ListDelaysResponse) {
 	for _, m := range resp.Matches {
+		key, value := subjects(l.topic.Name, m.History)
 		l.page.Records = append(l.page.Records, foundDelay{m.ID.String(), m.ID.Target.Partition, m.ID.Due, m.Staged,
-			previewOfHead(l.q.decoder, m.Key, m.KeyBytes), previewOfHead(l.q.decoder, m.Value, m.ValueBytes), historyOf(m.History)})
+			previewOfHead(l.q.decoder, key, m.Key, m.KeyBytes), previewOfHead(l.q.decoder, value, m.Value, m.ValueBytes), historyOf(m.History)})
 	}
 	l.found += len(resp.Matches)
 	if resp.Unreadable > 0 {

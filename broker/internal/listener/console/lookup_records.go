@@ -213,7 +213,7 @@ func (l *recordLookup) add(partition int32, batch wire.Batch, rec *wire.Record) 
 		l.bytes += len(whole)
 		return
 	}
-	shown := newRecord(l.q.decoder, partition, rec).in(batch)
+	shown := newRecord(l.q.decoder, l.topic.Name, partition, rec).in(batch)
 	shown.AppendTime, shown.History = batch.AppendTime(), historyOf(rec.Headers)
 	if rec.Key != nil {
 		shown.KeyHash = strconv.FormatUint(queue.Hash(rec.Key), 16)

@@ -89,10 +89,11 @@ func (r Record) shown() int {
 	return n
 }
 
-func newRecord(d *schemaregistry.Decoder, partition int32, r *wire.Record) Record {
+func newRecord(d *schemaregistry.Decoder, topic string, partition int32, r *wire.Record) Record {
+	key, value := subjects(topic, r.Headers)
 	s := Record{
 		Partition: partition, Offset: r.Offset, Time: r.Time, Headers: []Header{},
-		Key: previewDecoded(d, r.Key, maxKeyBytes), Value: previewDecoded(d, r.Value, MaxValueBytes),
+		Key: previewDecoded(d, key, r.Key, maxKeyBytes), Value: previewDecoded(d, value, r.Value, MaxValueBytes),
 	}
 	space := maxHeaderBytes
 	for i, h := range r.Headers {

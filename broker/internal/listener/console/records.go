@@ -12,6 +12,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
@@ -171,10 +173,11 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 	}
 	decoded := q.OneOf("form", "stored", "json") == "json"
 	var body []byte
+	of := schemaregistry.Subject{Key: part == "key"}
 	err := b.withTopic(q, func(t *coord.Topic) error {
 		r, err := q.ops.OpenReader(t, partition)
 		if err == nil {
-			body, err = field(r, at, part, header)
+			body, of.Topic, err = field(r, t.Name, at, part, header)
 		}
 		if err == nil {
 			q.ops.Reveal(r.ID.Partition, at, len(body))
@@ -185,7 +188,7 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 		return err
 	}
 	if decoded {
-		r := q.decoder.Decode(body)
+		r := q.decoder.Decode(of, body)
 		if r.JSON == nil {
 			return wire.Errorf(wire.CodeInvalidRequest, "the %s cannot be decoded: %v", part, cmp.Or(r.Err, errNotFramed))
 		}
@@ -199,10 +202,10 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 	return nil
 }
 
-// field returns a copy of one part of the record at an offset.
-func field(r *ops.Reader, at wire.Offset, part string, header int) (body []byte, _ error) {
+// field returns a copy of one part of the record at an offset of a topic, and the record's handlertopic.Origin.
+func field(r *ops.Reader, topic string, at wire.Offset, part string, header int) (body []byte, origin string, _ error) {
 	if at < r.Start || at >= r.End {
-		return nil, outOfRange(r, at)
+		return nil, "", outOfRange(r, at)
 	}
 	pick := func(_ wire.Batch, rec *wire.Record) error {
 		switch {
@@ -217,12 +220,13 @@ func field(r *ops.Reader, at wire.Offset, part string, header int) (body []byte,
 		default:
 			return wire.Errorf(wire.CodeOutOfRange, "the record has %d headers, counted from 0; there is no %d", len(rec.Headers), header)
 		}
+		origin = handlertopic.Origin(topic, rec.Headers)
 		return errEnough
 	}
 	if _, _, err := r.Batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {
-		return nil, cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
+		return nil, "", cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
 	}
-	return body, nil
+	return body, origin, nil
 }
 
 // eachRecord visits the records of uncompressed batches, except transaction markers.

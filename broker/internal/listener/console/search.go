@@ -198,7 +198,7 @@ func (s *search) forward(r *ops.Reader, from wire.Offset, want int) (wire.Offset
 		}
 		at = rec.Offset + 1
 		if s.page.Looked++; s.match(rec) {
-			s.page.Records = append(s.page.Records, newRecord(s.decoder, r.ID.Partition, rec).in(batch))
+			s.page.Records = append(s.page.Records, newRecord(s.decoder, s.page.Topic, r.ID.Partition, rec).in(batch))
 			if want--; want == 0 {
 				return errEnough
 			}

@@ -59,7 +59,7 @@ func (s *search) readWindow(r *ops.Reader, before wire.Offset, want int) (stretc
 		x.looked++
 		if s.match(rec) {
 			x.matches++
-			x.found = append(x.found, newRecord(s.decoder, r.ID.Partition, rec).in(batch))
+			x.found = append(x.found, newRecord(s.decoder, s.page.Topic, r.ID.Partition, rec).in(batch))
 			x.found = x.found[max(len(x.found)-want, 0):]
 		}
 		return nil
