@@ -78,7 +78,7 @@
 //	              (AlterGroup, GroupSettings, GroupDetails, IsQueue)
 //	Handlers      Handle, HandleBatch, DeadLetters, Redrive
 //	Transactions  NewTxnProducer, Process, ListTxns, DescribeTxn, AbortTxn
-//	Delays        ListDelays, ListDelaysByKey, CancelDelay, CancelDelaysByKey
+//	Delays        ListDelays, ListDelaysByKey, SearchDelays, CancelDelay, CancelDelaysByKey
 //	Topics        CreateTopic, ListTopics, DescribeTopics, AlterTopic,
 //	              Partitions, AddPartitions, DeleteTopic, UndeleteTopic
 //	              (AddPartitionsOn, AlterTopicDefaults, BacklogWarnings,

@@ -1677,6 +1677,9 @@ func (m *ListDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = appendSearch(dst, m.Search)
 		dst = Append64(dst, m.From)
 	}
+	if v >= 2 {
+		dst = AppendBool(dst, m.Whole)
+	}
 	return dst
 }
 
@@ -1690,6 +1693,10 @@ func (m *ListDelaysRequest) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.Search = readSearch(r)
 		m.From = Offset(r.I64())
+	}
+	m.Whole = false
+	if v >= 2 {
+		m.Whole = r.Bool()
 	}
 	m.check(r)
 }
@@ -1707,6 +1714,14 @@ func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 		dst = Append64(dst, m.End)
 		dst = Append64(dst, m.Unreadable)
 	}
+	if v >= 2 {
+		for i := range m.Matches {
+			dst = appendHeaders(dst, m.Matches[i].Headers)
+		}
+	}
+	if v >= 2 {
+		dst = AppendBool(dst, m.Whole)
+	}
 	return dst
 }
 
@@ -1723,6 +1738,15 @@ func (m *ListDelaysResponse) Decode(r *Reader, v Version) {
 		m.Next = Offset(r.I64())
 		m.End = Offset(r.I64())
 		m.Unreadable = r.I64()
+	}
+	if v >= 2 {
+		for i := range m.Matches {
+			m.Matches[i].Headers = readHeaders(r)
+		}
+	}
+	m.Whole = false
+	if v >= 2 {
+		m.Whole = r.Bool()
 	}
 }
 

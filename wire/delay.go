@@ -99,8 +99,9 @@ type CancelDelayResponse struct{}
 
 // ListDelaysRequest asks one coordinator shard what is pending.
 //
-//wire:api 41 versions=0-1 memory=4
+//wire:api 41 versions=0-2 memory=4
 //wire:since 1 Search From
+//wire:since 2 Whole
 //wire:default Search nil
 //wire:custom Search (as the filter of Fetch)
 type ListDelaysRequest struct {
@@ -112,6 +113,7 @@ type ListDelaysRequest struct {
 	// responds after a bounded amount of work, or with the page that reaches Limit.
 	Search *Filter
 	From   Offset // 0, or the Next of the previous response
+	Whole  bool   // a search, also without a condition, for records that are not cut
 }
 
 func appendSearch(dst []byte, f *Filter) []byte {
@@ -129,6 +131,9 @@ func readSearch(r *Reader) *Filter {
 }
 
 func (m *ListDelaysRequest) check(r *Reader) {
+	if m.Whole && m.Search == nil {
+		m.Search = new(Filter)
+	}
 	if m.Limit > MaxListedDelays {
 		r.Failf("a list of %d records, the limit is %d", m.Limit, MaxListedDelays)
 	}
@@ -137,6 +142,7 @@ func (m *ListDelaysRequest) check(r *Reader) {
 // ListDelaysResponse has every target with pending records, and the records due first.
 //
 //wire:since 1 Matches Next End Unreadable
+//wire:since 2 Matches[].Headers Whole
 type ListDelaysResponse struct {
 	Targets []DelayTarget
 	Records []PendingRecord
@@ -146,18 +152,21 @@ type ListDelaysResponse struct {
 	Matches    []DelayMatch
 	Next, End  Offset // in the shard's log
 	Unreadable int64  // records that were skipped because of damage
+	Whole      bool   // as in the request, unless the broker is too old for that
 }
 
 // A DelayMatch is a delayed record that a search has found.
 //
 //wire:copy Key Value
 //wire:custom History (as the filter of Fetch, without a key)
+//wire:custom Headers [](key bytes, hasValue bool, value bytes if so)
 type DelayMatch struct {
 	ID                   DelayID
 	Staged               bool     // its transaction is open
-	Key, Value           []byte   // the first KiB of each
+	Key, Value           []byte   // the first KiB of each, unless the search is for whole records
 	KeyBytes, ValueBytes int32    // their whole lengths; -1: null
 	History              []Header // those that a handler adds to a retry; at most 16
+	Headers              []Header // only of whole records
 }
 
 func appendHistory(dst []byte, h []Header) []byte { return appendFilter(dst, Filter{Headers: h}) }

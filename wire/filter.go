@@ -72,25 +72,34 @@ func (b Batch) AppendMatching(dst []byte, d *Decoder, f *Filter, from Offset) ([
 }
 
 func appendFilter(dst []byte, f Filter) []byte {
-	dst = AppendCount(appendNullable(dst, f.Key), len(f.Headers))
-	for _, h := range f.Headers {
+	return appendHeaders(appendNullable(dst, f.Key), f.Headers)
+}
+
+// readFilter copies the bytes, since a fetch outlives its frame.
+func readFilter(r *Reader) Filter {
+	return Filter{Key: readNullable(r), Headers: readSomeHeaders(r, maxFilterHeaders)}
+}
+
+func appendHeaders(dst []byte, headers []Header) []byte {
+	dst = AppendCount(dst, len(headers))
+	for _, h := range headers {
 		dst = appendNullable(AppendBytes(dst, h.Key), h.Value)
 	}
 	return dst
 }
 
-// readFilter copies the bytes, since a fetch outlives its frame.
-func readFilter(r *Reader) Filter {
-	f := Filter{Key: readNullable(r)}
+func readHeaders(r *Reader) []Header { return readSomeHeaders(r, MaxHeaders) }
+
+func readSomeHeaders(r *Reader, limit int) (headers []Header) {
 	count := r.Count(2)
-	if count > maxFilterHeaders {
-		r.Failf("filter with %d headers", count)
-		return Filter{}
+	if count > limit {
+		r.Failf("%d headers, the limit is %d", count, limit)
+		return nil
 	}
 	for range count {
-		f.Headers = append(f.Headers, Header{Key: bytes.Clone(r.Bytes()), Value: readNullable(r)})
+		headers = append(headers, Header{Key: bytes.Clone(r.Bytes()), Value: readNullable(r)})
 	}
-	return f
+	return headers
 }
 
 func appendNullable(dst, b []byte) []byte {

@@ -26,9 +26,10 @@ Prints the records of the topics that match when it starts.
 
 -f takes ` + formatHelp + `.
 
-The brokers apply --key and --header, with the index of a topic that has
-index.keys or index.headers, and otherwise by a scan. With --schema-registry,
---key also finds an Avro string or number.
+-o csv prints --columns for a spreadsheet.
+` + filterHelp + `
+The brokers apply --key, --header and equal conditions on key or header.NAME, with
+the index of a topic that has index.keys or index.headers, and otherwise by a scan.
 
 With an end (--until-end, -n or a range), consume gives up when a partition has
 been unreadable for --request-timeout, and Ctrl-C exits with status 130. It waits
@@ -38,6 +39,8 @@ for a transaction that is open before that end, and names it.
   teralog consume orders --from @2001-01-10T10:00:00Z:+15m -o jsonl
   teralog consume 'shop.*' payments --from end
   teralog consume orders --key o-17 --until-end -f '%p@%o %v\n'
+  teralog consume orders --filter value.customer=c-1042 --until-end
+  teralog consume orders --from -1d --until-end -o csv --columns key,time,value.total
   teralog consume orders --schema-registry https://registry.example:8081 -o jsonl
 `
 
@@ -73,7 +76,7 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 	return f.run(ctx, args, 1, math.MaxInt, func(c *client.Client, args []string) (err error) {
 		patterns, err := parseTopicPatterns(args)
 		p.withTopic = !patterns.single()
-		defer p.decoder.close()
+		defer p.selector.close()
 		if err := cmp.Or(err, group.check(), p.open(ctx)); err != nil {
 			return err
 		}
@@ -91,21 +94,27 @@ func Consume(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 		if err != nil {
 			return err
 		}
-		if err := p.findKeys(topics); err != nil {
-			return err
-		}
 		s.finder = seek.NewFinder(c, s.clock, !s.uncommitted)
 		defer s.finder.Close()
+		p.isEndless = s.endless()
 		if group.active() {
-			return group.consume(ctx, c, topics, &s, p)
+			err = group.consume(ctx, c, topics, &s, p)
+		} else {
+			err = s.printAll(ctx, c, topics, p)
 		}
-		for _, filter := range p.delegatedFilters(s.endless()) {
-			if err := s.print(ctx, c, topics, filter, p); err != nil || p.done() {
-				return err
-			}
+		if err == nil && ctx.Err() == nil {
+			err = p.out.Flush() // the heading of no records
 		}
-		return nil
+		return p.selector.result(err)
 	})
+}
+
+func (s *selection) printAll(ctx context.Context, c *client.Client, topics []string, p *printer) error {
+	filters, err := p.delegatedFilters(topics)
+	for i := 0; i < len(filters) && err == nil && !p.done(); i++ {
+		err = s.print(ctx, c, topics, filters[i], p)
+	}
+	return err
 }
 
 // print reads the selection once, with a filter for the brokers or nil.

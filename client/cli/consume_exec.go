@@ -3,25 +3,25 @@ package cli
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/internal/text/units"
-	"github.com/teralog/teralog/wire"
 )
 
 const (
-	commandGrace   = 5 * time.Second // between asking a command to end and killing it
-	maxEnvKeyBytes = 16 << 10
-	stderrTail     = 512 // bytes of a failed command's stderr that go into the reason
+	commandGrace = 5 * time.Second // between asking a command to end and killing it
+	stderrTail   = 512             // bytes of a failed command's stderr that go into the reason
 )
 
 var errLimitReached = errors.New("the record limit is reached")
@@ -77,7 +77,7 @@ func (e *execFlags) check() error {
 	case e.options.Workers > 1 && e.f.IsSet("n"):
 		return usageError("-n cannot be used with several workers")
 	}
-	return e.f.forbid("cannot be used with --exec", "temporary", "f", "skip-corrupt")
+	return e.f.forbid("cannot be used with --exec", "temporary", "f", "columns", "skip-corrupt")
 }
 
 func (e *execFlags) handle(parent context.Context, c *client.Client, group client.GroupOptions, p *printer) error {
@@ -109,8 +109,19 @@ func (e *execFlags) handle(parent context.Context, c *client.Client, group clien
 	if _, isFile := out.(*os.File); !isFile {
 		out = &lockedWriter{w: out}
 	}
+	var selecting sync.Mutex
 	err := c.Handle(ctx, o, func(ctx context.Context, d client.Delivery) error {
-		if !p.matches(&wire.Record{Key: d.Key, Headers: d.Headers}) {
+		selecting.Lock()
+		p.selector.Reset(recordOf(d))
+		selected, err := p.selector.Matches(&p.selector.Reader)
+		selecting.Unlock()
+		switch {
+		case errors.Is(err, schemaregistry.ErrUnavailable): // not the record's fault
+			stop(registryError(err))
+			return err
+		case err != nil:
+			return client.Permanent(fmt.Errorf("the filter cannot be evaluated: %w", err))
+		case !selected:
 			return nil
 		}
 		started, err := e.run(ctx, d, out)
@@ -151,7 +162,7 @@ func (e *execFlags) run(ctx context.Context, d client.Delivery, out io.Writer) (
 	var tail tailBuffer
 	cmd := shellCommand(ctx, e.command)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(d.Value), out, io.MultiWriter(&tail, e.f.notes)
-	cmd.Env, cmd.WaitDelay = append(os.Environ(), recordEnv(d)...), commandGrace
+	cmd.Env, cmd.WaitDelay = append(slices.DeleteFunc(os.Environ(), isRecordVariable), recordEnv(d)...), commandGrace
 	if err := cmd.Start(); err != nil {
 		return false, err
 	}
@@ -170,26 +181,6 @@ func (e *execFlags) run(ctx context.Context, d client.Delivery, out io.Writer) (
 		err = fmt.Errorf("%w: %s", err, text)
 	}
 	return started, err
-}
-
-// recordEnv leaves the key empty if the environment cannot hold it.
-func recordEnv(d client.Delivery) []string {
-	if len(d.Key) > maxEnvKeyBytes {
-		d.Key = nil
-	}
-	keyHex := hex.EncodeToString(d.Key)
-	if bytes.IndexByte(d.Key, 0) >= 0 {
-		d.Key = nil
-	}
-	return []string{
-		"TERALOG_RECORD_TOPIC=" + d.Topic,
-		fmt.Sprint("TERALOG_RECORD_PARTITION=", d.Partition),
-		fmt.Sprint("TERALOG_RECORD_OFFSET=", d.Offset),
-		fmt.Sprint("TERALOG_RECORD_TIME=", d.Time),
-		fmt.Sprint("TERALOG_RECORD_ATTEMPT=", d.Attempt),
-		"TERALOG_RECORD_KEY=" + string(d.Key),
-		"TERALOG_RECORD_KEY_HEX=" + keyHex,
-	}
 }
 
 // A tailBuffer keeps the last stderrTail bytes written to it.

@@ -229,13 +229,25 @@ func isPipe(w any) bool {
 // that were written or filtered out.
 func (p *printer) writeChunks(ctx context.Context, records []client.Message, chunk int) ([]client.Message, error) {
 	var text []byte
+	var unreadable error
 	flushed, n := 0, 0
 	for ; n < len(records) && !p.done(); n++ {
 		p.progress.add(1, 0)
-		if !p.matches(&records[n].Record) {
+		var selected bool
+		undecided := p.selector.Undecided.Records
+		text, selected, unreadable = p.render(text[:0], &records[n])
+		if !selected && p.selector.Undecided.Records > undecided { // a commit would skip it for good
+			m := &records[n]
+			unreadable = fmt.Errorf("the group stops at %s/%d@%d, for which --filter cannot be evaluated (%s); `teralog group seek` skips it",
+				m.Topic, m.Partition, m.Offset, printable(p.selector.Undecided.Why))
+		}
+		if unreadable != nil {
+			break
+		}
+		if !selected {
 			continue
 		}
-		if text = p.format(text[:0], &records[n]); p.out.Buffered()+len(text) > chunk {
+		if p.out.Buffered()+len(text) > chunk {
 			if err := p.out.Flush(); err != nil {
 				return records[:flushed], err
 			}
@@ -249,5 +261,5 @@ func (p *printer) writeChunks(ctx context.Context, records []client.Message, chu
 	if err := p.out.Flush(); err != nil {
 		return records[:flushed], err
 	}
-	return records[:n], nil
+	return records[:n], unreadable
 }

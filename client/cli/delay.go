@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
 )
@@ -42,7 +43,9 @@ type delayTargetJSON struct {
 }
 
 func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
-	f := newFlags("Usage: teralog delay ls [TOPIC] [flags]\n\nLists pending delayed records, the first due first. Keys are truncated to 128 bytes.\n", out)
+	f := newFlags("Usage: teralog delay ls [TOPIC] [flags]\n\nLists pending delayed records, the first due first. Keys are truncated to 128 bytes.\n"+filterHelp, out)
+	f.notes.w = notes
+	selector := newRecordSelector(f, recordfilter.Delayed)
 	limit := f.Int("n", 1000, "list at most this many records, up to 10000")
 	summary := f.Bool("summary", false, "count by partition instead, and show why delivery is blocked")
 	var keys list
@@ -51,13 +54,22 @@ func delayList(ctx context.Context, args []string, _ io.Reader, out, notes io.Wr
 	f.Alias("n", "limit")
 	f.Alias("key", "k")
 	return f.run(ctx, args, 0, 1, func(c *client.Client, args []string) error {
+		defer selector.close()
+		if err := selector.open(ctx, f); err != nil {
+			return err
+		}
 		switch {
-		case len(keys) > 0 && (len(args) == 0 || *summary):
-			return usageError("--key requires a topic and excludes --summary")
+		case len(keys)+len(selector.Filter) > 0 && (len(args) == 0 || *summary):
+			return usageError("--key and --filter require a topic and exclude --summary")
 		case len(keys) > 1:
 			return usageError("--key is given %d times; list one key at a time", len(keys))
+		case len(selector.Filter) > 0 || len(keys) == 1 && selector.Decoder != nil:
+			for _, key := range keys {
+				selector.Filter = append(selector.Filter, f.keyCondition(key))
+			}
+			return listDelaysByFilter(ctx, f, c, args[0], selector, *limit)
 		case len(keys) == 1:
-			return listDelaysByKey(ctx, f, c, args[0], keys[0], *limit, notes)
+			return listDelaysByKey(ctx, f, c, args[0], keys[0], *limit)
 		case *summary:
 			*limit = 0
 		}
@@ -121,26 +133,45 @@ a record whose delivery has begun.
 
 With --topic and --key it instead cancels all pending records of that key, and
 prints their number. Finding none is no error. --key '' is the empty key.
-
+With --topic and --filter it cancels those that match, once you have confirmed.
+` + filterHelp + `
   teralog delay cancel --topic timeouts --key order-7
+  teralog delay cancel --topic timeouts --filter value.customer=c-1042 --yes
 `
 
-func delayCancel(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func delayCancel(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(delayCancelUsage, out)
-	topic := f.String("topic", "", "the topic to which the records of --key would be delivered")
+	f.notes.w = notes
+	byFilter := filterCancel{selector: newRecordSelector(f, recordfilter.Delayed)}
+	f.BoolVar(&byFilter.dryRun, "dry-run", false, "count the records of --filter and change nothing")
+	f.BoolVar(&byFilter.yes, "yes", false, "do not ask for confirmation")
+	f.Alias("yes", "y")
+	topic := f.String("topic", "", "the topic to which the records of --key or --filter would be delivered")
 	var keys list
 	f.Var(&keys, "key", "cancel the records with this key; may be repeated")
 	f.keyHexFlag("key")
 	f.Alias("topic", "t")
 	f.Alias("key", "k")
 	return f.run(ctx, args, 0, wire.MaxListedDelays, func(c *client.Client, args []string) (err error) {
+		selector := byFilter.selector
+		defer selector.close()
+		if err := selector.open(ctx, f); err != nil {
+			return err
+		}
+		filtered := len(selector.Filter) > 0
 		switch {
-		case len(args) > 0 && (f.IsSet("topic") || len(keys) > 0):
-			return usageError("ids exclude --topic and --key; to cancel by key, use only --topic TOPIC --key KEY")
-		case len(args) == 0 && (*topic == "" || len(keys) == 0):
-			return usageError("give the ids of the records, or both --topic and --key")
+		case len(args) > 0 && (f.IsSet("topic") || len(keys) > 0 || filtered):
+			return usageError("ids exclude --filter, --topic and --key; to cancel by key, use only --topic TOPIC --key KEY")
+		case len(args) == 0 && (*topic == "" || len(keys) == 0 && !filtered):
+			return usageError("give the ids of the records, or both --topic and --key or --filter")
+		case filtered && len(keys) > 0:
+			return usageError("--filter excludes --key; use --filter key=KEY")
+		case filtered:
+			return byFilter.run(ctx, f, c, *topic, in)
+		case byFilter.dryRun:
+			return usageError("--dry-run needs --filter")
 		case len(args) == 0:
-			return cancelDelaysByKey(ctx, f, c, *topic, keys)
+			return cancelDelaysByKey(ctx, f, c, *topic, keys, selector)
 		}
 		ids := make([]client.DelayID, len(args))
 		for i, arg := range args {

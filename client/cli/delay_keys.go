@@ -6,16 +6,16 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
 const listedKeyBytes = 128 // as in wire.PendingRecord
 
-func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key string, limit int, notes io.Writer) error {
+func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key string, limit int) error {
 	matches, missing := c.ListDelaysByKey(ctx, topic, []byte(key), limit)
 	if missing != nil && !incomplete(missing) {
 		return missing
@@ -25,9 +25,13 @@ func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key
 			return err
 		}
 	}
-	key = key[:min(len(key), listedKeyBytes)]
+	return cmp.Or(printDelayMatches(f, topic, matches, limit), missing)
+}
+
+func printDelayMatches(f *flags, topic string, matches []wire.DelayMatch, limit int) error {
 	all, staged := []delayJSON{}, 0
 	for _, m := range matches {
+		key := string(m.Key[:min(len(m.Key), listedKeyBytes)])
 		all = append(all, delayJSON{m.ID.String(), topic, m.ID.Target.Partition, m.ID.Due,
 			key, hexOfBinary(key), uint32(max(m.ValueBytes, 0)), m.Staged})
 		if m.Staged {
@@ -36,18 +40,30 @@ func listDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic, key
 	}
 	err := f.print(all, formatDelays(all))
 	if staged > 0 {
-		fmt.Fprintf(notes, "open transactions hold %d of them\n", staged)
+		fmt.Fprintf(f.notes, "open transactions hold %d of them\n", staged)
 	}
 	if len(all) == limit {
-		fmt.Fprintln(notes, "the key may have more records; see -n")
+		fmt.Fprintln(f.notes, "there may be more records; see -n")
 	}
-	return cmp.Or(err, missing)
+	return err
 }
 
-func cancelDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic string, texts list) error {
-	keys := make([][]byte, len(texts))
-	for i, text := range texts {
-		keys[i] = []byte(text)
+func cancelDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic string, texts list, s *recordSelector) error {
+	var keys [][]byte
+	for _, text := range texts {
+		forms := []wire.Filter{{Key: []byte(text)}}
+		if s.Decoder != nil {
+			var err error
+			if forms, err = (recordfilter.Filter{f.keyCondition(text)}).Delegated(s.Decoder, topic); err != nil {
+				return keysUnknown(err)
+			}
+		}
+		for _, form := range forms {
+			if form.Key == nil {
+				return usageError("--key %.100q: its stored form is unknown; use --filter key=KEY, or --key-hex", text)
+			}
+			keys = append(keys, form.Key)
+		}
 	}
 	n, err := c.CancelDelaysByKey(ctx, topic, keys...)
 	if errors.Is(err, wire.CodeInvalidRequest) {
@@ -63,8 +79,8 @@ func cancelDelaysByKey(ctx context.Context, f *flags, c *client.Client, topic st
 	result := map[string]any{"topic": topic, "keys": texts, "records": n, "cancelled": n > 0}
 	if slices.ContainsFunc(texts, func(key string) bool { return hexOfBinary(key) != "" }) {
 		var spelled []string
-		for _, key := range keys {
-			spelled = append(spelled, hex.EncodeToString(key))
+		for _, key := range texts {
+			spelled = append(spelled, hex.EncodeToString([]byte(key)))
 		}
 		result["keys_hex"] = spelled
 	}

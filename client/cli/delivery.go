@@ -10,7 +10,6 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/schema/recordjson"
-	"github.com/teralog/teralog/wire"
 )
 
 // maxComplaints bounds the failures that are reported one by one.
@@ -120,9 +119,11 @@ func (d *delivery) send(ctx, sending context.Context, to sink, s *source, in rec
 	for ctx.Err() == nil {
 		var text []byte
 		text, err = in.Next()
-		if tooLong, ok := errors.AsType[*wire.Error](err); ok && tooLong.Code == wire.CodeTooLarge && !d.atomic {
-			n, err = in.Line(), nil
-			d.outcomes <- outcome{line: n, err: tooLong}
+		if bad := badRecord(err); bad != nil {
+			if n, err = in.Line(), nil; d.atomic {
+				return n, fmt.Errorf("line %d: %w", n, bad)
+			}
+			d.outcomes <- outcome{line: n, err: bad}
 			continue
 		}
 		if err != nil || ctx.Err() != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
@@ -83,26 +84,43 @@ const dlqPeekHelp = `Usage: teralog dlq peek GROUP [flags]
 
 Prints the group's dead letters and leaves them in place. Topic, partition, offset
 and time are those of the original record.
-` + letterFilterHelp
+` + filterHelp
 
 func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
 	f := newFlags(dlqPeekHelp, out)
 	f.notes.w = notes
-	f.formats("text", "raw", "jsonl")
-	filter := newLetterFilter(f)
+	f.formats("text", "raw", "jsonl", "csv")
+	selector := newRecordSelector(f, recordfilter.Letter)
+	csv := newCSVFormat(f, recordfilter.Letter, "topic,partition,offset,time,key,value,reason")
 	limit := f.Uint64("n", 0, "stop after this many")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		defer filter.decoder.close()
-		if err := filter.decoder.open(ctx, f); err != nil {
+		defer selector.close()
+		heading, err := csv.open()
+		if err := cmp.Or(err, selector.open(ctx, f)); err != nil {
 			return err
 		}
-		format := recordFormat{f.format, fieldFormatterFor(out), &filter.decoder}
+		format := recordFormat{f.format, fieldFormatterFor(out), &selector.decoder}
 		w, left := bufio.NewWriter(&interruptibleWriter{ctx: ctx, w: out}), cmp.Or(*limit, math.MaxUint64)
-		err := giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) error {
+		w.Write(heading) // Flush returns the error
+		print := func(l *client.DeadLetter) error {
+			record, text := recordOfLetter(l), w.AvailableBuffer()
+			selected, err := selector.selects(record)
+			switch {
+			case !selected:
+				return err
+			case csv.writer != nil:
+				text, err = csv.appendRow(text, selector, record)
+			default:
+				text = appendDeadLetter(text, l, format)
+			}
+			left--
+			_, writeErr := w.Write(text)
+			return cmp.Or(err, writeErr)
+		}
+		err = giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) error {
 			for l, err := range c.DeadLetters(ctx, args[0]) {
-				if err == nil && filter.matches(l) {
-					_, err = w.Write(appendDeadLetter(w.AvailableBuffer(), l, format))
-					left--
+				if err == nil {
+					err = print(l)
 				}
 				if err != nil || left == 0 {
 					return err
@@ -110,8 +128,14 @@ func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, notes io.Writ
 			}
 			return nil
 		})
-		return cmp.Or(err, w.Flush())
+		return selector.result(cmp.Or(err, w.Flush()))
 	})
+}
+
+func recordOfLetter(l *client.DeadLetter) *recordfilter.Record {
+	r := recordOf(l.Delivery)
+	r.Reason = l.Reason
+	return r
 }
 
 func appendDeadLetter(dst []byte, l *client.DeadLetter, format recordFormat) []byte {
@@ -134,7 +158,7 @@ const dlqRedriveHelp = `Usage: teralog dlq redrive GROUP [flags]
 Hands dead letters back to the group's handlers (consume --exec or Client.Handle).
 No other group sees them. After an interrupt, run it again to continue. A letter
 that fails again becomes a dead letter again, and is not redriven twice in one run.
-` + letterFilterHelp + `
+` + filterHelp + `
   teralog dlq redrive billing --filter reason~timeout --rate 100/s --yes
 `
 
@@ -150,13 +174,13 @@ func dlqRedrive(ctx context.Context, args []string, in io.Reader, out, notes io.
 }
 
 func dlqDiscard(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	f := newFlags("Usage: teralog dlq discard GROUP [flags]\n\nDeletes dead letters for good.\n"+letterFilterHelp, out)
+	f := newFlags("Usage: teralog dlq discard GROUP [flags]\n\nDeletes dead letters for good.\n"+filterHelp, out)
 	return moveDeadLetters(ctx, f, args, in, notes, &client.RedriveOptions{Discard: true}, "discard", "discarded")
 }
 
 func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader, notes io.Writer, o *client.RedriveOptions, verb, done string) error {
-	filter := newLetterFilter(f)
-	o.Filter, f.notes.w = filter.matches, notes
+	selector := newRecordSelector(f, recordfilter.Letter)
+	f.notes.w = notes
 	f.BoolVar(&o.DryRun, "dry-run", false, "count the letters and change nothing")
 	yes := f.Bool("yes", false, "do not ask for confirmation")
 	f.Alias("yes", "y")
@@ -165,27 +189,38 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 		purge.register(f)
 	}
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		defer filter.decoder.close()
-		if err := cmp.Or(purge.check(), filter.decoder.open(ctx, f)); err != nil {
+		defer selector.close()
+		if err := cmp.Or(purge.check(), selector.open(ctx, f)); err != nil {
 			return err
 		}
 		if !o.Discard && o.MaxRedrives < 1 {
 			return usageError("--max-redrives must be at least 1")
 		}
+		before, end := wire.Offset(math.MaxInt64), wire.Offset(0) // end follows the letters that the filter has seen
 		run := func(o client.RedriveOptions) (r client.RedriveResult, err error) {
+			ctx, stop := context.WithCancel(ctx)
+			defer stop()
+			var unavailable error
+			o.Filter = func(l *client.DeadLetter) bool {
+				if l.Position >= before || unavailable != nil {
+					return false
+				}
+				end = max(end, l.Position+1)
+				selected, err := selector.SelectsAt(l.Position, recordOfLetter(l))
+				if unavailable = registryError(err); unavailable != nil {
+					stop()
+				}
+				return selected
+			}
 			err = giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) (err error) {
 				r, err = c.Redrive(ctx, args[0], o)
 				return err
 			})
-			return r, err
+			return r, cmp.Or(unavailable, err)
 		}
 		if !*yes && !o.DryRun {
-			preview, end := *o, wire.Offset(0)
+			preview := *o
 			preview.DryRun = true
-			preview.Filter = func(l *client.DeadLetter) bool {
-				end = l.Position + 1
-				return filter.matches(l)
-			}
 			r, err := run(preview)
 			if err != nil {
 				return err
@@ -194,8 +229,7 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 			if err := confirm(ctx, in, notes, false, action, args[0]); err != nil {
 				return err
 			}
-			// Letters that arrive meanwhile were not confirmed.
-			o.Filter = func(l *client.DeadLetter) bool { return l.Position < end && filter.matches(l) }
+			before = end // letters that arrive meanwhile were not confirmed
 		}
 		r, err := run(*o)
 		if err != nil {
@@ -217,7 +251,7 @@ func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader,
 		if r.Held > 0 {
 			text += fmt.Sprintf("; %d held back at --max-redrives %d, for lack of an origin, or because their topic is gone", r.Held, o.MaxRedrives)
 		}
-		return f.report(map[string]any{"group": args[0], "dry_run": o.DryRun, done: r.Moved, "held": r.Held, "unmatched": r.Unmatched}, "%s", text)
+		return selector.result(f.report(map[string]any{"group": args[0], "dry_run": o.DryRun, done: r.Moved, "held": r.Held, "unmatched": r.Unmatched}, "%s", text))
 	})
 }
 

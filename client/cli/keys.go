@@ -2,16 +2,16 @@ package cli
 
 import (
 	"encoding/hex"
-	"errors"
-	"strings"
+	"fmt"
 
-	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // keyHexFlag adds --key-hex, which sets the named flag to bytes that no argument can hold.
 func (f *flags) keyHexFlag(name string) {
 	f.Func("key-hex", "the same as --key, in hexadecimal; the 64-bit key 42 is 000000000000002a", func(s string) error {
-		key, err := parseHex(s)
+		key, err := units.ParseHex(s)
 		if err != nil {
 			return err
 		}
@@ -19,20 +19,17 @@ func (f *flags) keyHexFlag(name string) {
 	})
 }
 
-// parseHex takes bytes as dumps, debuggers and UUIDs spell them. Each group of digits
-// must be whole bytes, or "1 2" would be read as one byte.
-func parseHex(s string) (string, error) {
-	var b []byte
-	separators := strings.NewReplacer(":", " ", "-", " ", ",", " ", `\x`, " ")
-	s = strings.ToLower(textfile.Unquote(strings.TrimSpace(s)))
-	for group := range strings.FieldsSeq(separators.Replace(s)) {
-		part, err := hex.DecodeString(strings.TrimPrefix(group, "0x"))
-		if err != nil || s[0] == '-' {
-			return "", errors.New("expected two hexadecimal digits for each byte, such as 002a")
-		}
-		b = append(b, part...)
+// keyCondition returns the condition for a value of --key, or of --key-hex.
+func (f *flags) keyCondition(key string) recordfilter.Condition {
+	if f.IsSet("key-hex") {
+		return recordfilter.KeyBytes(key)
 	}
-	return string(b), nil
+	return recordfilter.Key(key)
+}
+
+// keysUnknown turns an error of Filter.Delegated into that of a command.
+func keysUnknown(err error) error {
+	return &exitError{Code: exitUnreachable, Err: fmt.Errorf("%v; --key-hex, or --schema-registry '', searches for the exact bytes", err)}
 }
 
 // hexOfBinary returns a key as --key-hex takes it, or "" if it is text.

@@ -7,8 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"time"
 	"unicode/utf8"
+
+	"github.com/teralog/teralog/internal/text/units"
 )
 
 // A table is rows of text in aligned columns.
@@ -69,16 +70,7 @@ func printable(s string) string {
 }
 
 // formatTime writes ms since the epoch for people; "-" if nothing has a time.
-func formatTime(ms int64) string {
-	if ms < -1<<60 {
-		return "-"
-	}
-	t := time.UnixMilli(ms).UTC()
-	if y := t.Year(); y < 0 || y > 9999 {
-		return fmt.Sprintf("%d ms", ms)
-	}
-	return t.Format("2006-01-02T15:04:05.999Z07:00")
-}
+func formatTime(ms int64) string { return string(units.AppendTime(nil, ms)) }
 
 func writeJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)

@@ -2,16 +2,14 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/internal/schema/schemaregistry"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -20,38 +18,40 @@ type printer struct {
 	f           *flags
 	limit       int64 // 0: none
 	template    string
-	filter      wire.Filter
-	framedKeys  [][]byte // further stored forms of filter.Key
-	decoder     recordDecoder
+	key         *string // nil: any
+	selector    *recordSelector
+	csv         *csvFormat
 	skipCorrupt bool
 	withTopic   bool // the text format names the topic
+	isEndless   bool // only an interrupt or the limit ends the command
 
 	format   formatter
 	out      *bufio.Writer
 	progress *progress
 	search   *searchProgress
 	printed  int64
+	record   recordfilter.Record // the one that selector has seen last
 }
 
 // newPrinter adds the flags that select and format records. Call open once they
 // are parsed.
 func newPrinter(f *flags) *printer {
-	p := &printer{f: f}
-	f.formats("text", "raw", "jsonl")
+	p := &printer{f: f, selector: newRecordSelector(f, recordfilter.Stored)}
+	f.formats("text", "raw", "jsonl", "csv")
+	p.csv = newCSVFormat(f, recordfilter.Stored, "topic,partition,offset,time,key,value")
 	f.Int64Var(&p.limit, "n", 0, "stop after printing this many records")
 	f.StringVar(&p.template, "f", "", "print each record with this template; see above")
 	f.BoolVar(&p.skipCorrupt, "skip-corrupt", false, "skip damaged batches and report their offsets")
-	f.Func("key", "print only records with this key", func(s string) error { p.filter.Key = []byte(s); return nil })
+	f.Func("key", "print only records with this key", func(s string) error { p.key = &s; return nil })
 	f.Func("header", "print only records with this header, as key=value or key; may be repeated", func(s string) error {
 		h, err := parseHeaders(list{s})
 		if err != nil {
 			h = []wire.Header{{Key: []byte(s)}}
 		}
-		p.filter.Headers = append(p.filter.Headers, h...)
+		p.selector.Filter = append(p.selector.Filter, recordfilter.Header(string(h[0].Key), h[0].Value))
 		return nil
 	})
 	f.keyHexFlag("key")
-	f.addRegistryFlags()
 	f.Alias("n", "num", "max-messages")
 	f.Alias("f", "format")
 	f.Alias("key", "k")
@@ -67,7 +67,7 @@ func (p *printer) open(ctx context.Context) (err error) {
 		p.f.format = "json"
 		fallthrough
 	case p.template == "":
-		format := recordFormat{p.f.format, fieldFormatterFor(p.f.out), &p.decoder}
+		format := recordFormat{p.f.format, fieldFormatterFor(p.f.out), &p.selector.decoder}
 		p.format = func(dst []byte, m *client.Message) []byte {
 			if p.withTopic && p.f.format == "text" {
 				dst = append(append(dst, m.Topic...), '/')
@@ -77,42 +77,32 @@ func (p *printer) open(ctx context.Context) (err error) {
 	case p.f.IsSet("o"):
 		return usageError("-f and -o both set the output format; use one")
 	default:
-		p.format, err = parseFormat(p.template, &p.decoder)
+		p.format, err = parseFormat(p.template, &p.selector.decoder)
 	}
 	p.out = bufio.NewWriterSize(&interruptibleWriter{ctx: ctx, w: p.f.out}, 256<<10)
 	p.progress = newProgress(p.f.notes, "read", 0)
 	if isTerminal(p.f.out) { // the records themselves show progress
 		p.progress = newProgress(io.Discard, "read", 0)
 	}
-	return cmp.Or(err, p.decoder.open(ctx, p.f))
+	if p.key != nil {
+		p.selector.Filter = append(p.selector.Filter, p.f.keyCondition(*p.key))
+	}
+	heading, csvErr := p.csv.open()
+	p.out.Write(heading) // Flush returns the error
+	return cmp.Or(err, csvErr, p.selector.open(ctx, p.f))
 }
 
-// findKeys asks the schema registry how the topics store --key.
-func (p *printer) findKeys(topics []string) error {
-	if p.filter.Key == nil || p.f.IsSet("key-hex") {
-		return nil
+// render appends a record in the output format, unless the filter leaves it out.
+func (p *printer) render(dst []byte, m *client.Message) (_ []byte, selected bool, err error) {
+	p.record = recordfilter.Record{Record: m.Record, Topic: m.Topic, Partition: m.Partition}
+	switch selected, err = p.selector.selects(&p.record); {
+	case !selected:
+	case p.csv.writer != nil:
+		dst, err = p.csv.appendRow(dst, p.selector, &p.record)
+	default:
+		dst = p.format(dst, m)
 	}
-	for _, topic := range topics {
-		keys, err := p.decoder.decoder.Keys(topic, string(p.filter.Key))
-		if err != nil {
-			return &exitError{Code: exitUnreachable, Err: fmt.Errorf("cannot tell how %s stores its keys: %v; --key-hex, or --schema-registry '', "+
-				"searches for the exact bytes", topic, err)}
-		}
-		p.framedKeys = append(p.framedKeys, keys...)
-	}
-	slices.SortFunc(p.framedKeys, bytes.Compare)
-	p.framedKeys = slices.CompactFunc(p.framedKeys, bytes.Equal)
-	return nil
-}
-
-// matches reports whether --key and --header select a record. A framed key matches under any
-// schema id, since the key's schema may gain a version while the command runs.
-func (p *printer) matches(r *wire.Record) bool {
-	filter := p.filter
-	if slices.ContainsFunc(p.framedKeys, func(key []byte) bool { return schemaregistry.SameData(key, r.Key) }) {
-		filter.Key = nil
-	}
-	return filter.Matches(r)
+	return dst, selected && err == nil, err
 }
 
 func (p *printer) done() bool { return p.limit > 0 && p.printed == p.limit }
@@ -120,35 +110,45 @@ func (p *printer) done() bool { return p.limit > 0 && p.printed == p.limit }
 // delegatedFilters returns the filters for the brokers to apply, each in a pass of its own. A nil
 // filter reads everything. A pass takes one form of the key, so an endless read cannot leave
 // several forms to the brokers.
-func (p *printer) delegatedFilters(endless bool) []*wire.Filter {
-	all := []*wire.Filter{{Key: p.filter.Key, Headers: p.filter.Headers}}
-	for _, key := range p.framedKeys {
-		all = slices.Insert(all, len(all)-1, &wire.Filter{Key: key, Headers: p.filter.Headers})
+func (p *printer) delegatedFilters(topics []string) (all []*wire.Filter, _ error) {
+	filters, err := p.selector.Delegated(p.selector.Decoder, topics...)
+	if err != nil {
+		return nil, keysUnknown(err)
 	}
-	if endless && len(all) > 1 {
-		all = []*wire.Filter{{Headers: p.filter.Headers}}
+	if p.isEndless && len(filters) > 1 {
+		filters = []wire.Filter{p.selector.DelegatedHeaders()}
 	}
-	if slices.ContainsFunc(all, func(f *wire.Filter) bool { return f.IsZero() || f.Check() != nil }) {
-		return []*wire.Filter{nil}
+	if filters[0].IsZero() {
+		return []*wire.Filter{nil}, nil
 	}
 	p.progress = newProgress(io.Discard, "read", 0)
 	if isTerminal(p.f.notes) {
 		p.search = &searchProgress{w: p.f.notes}
 	}
-	return all
+	for i := range filters {
+		all = append(all, &filters[i])
+	}
+	return all, nil
 }
 
-// write prints the records that match and flushes them. It returns how many
-// records it consumed, which is fewer than all only at the limit.
-func (p *printer) write(records []client.Message) (n int, err error) {
-	for ; n < len(records) && !p.done(); n++ {
+// write prints the records that match, up to the limit, and flushes them.
+func (p *printer) write(records []client.Message) error {
+	undecided := p.selector.Undecided.Records
+	for i := 0; i < len(records) && !p.done(); i++ {
 		p.progress.add(1, 0)
-		if m := &records[n]; p.matches(&m.Record) {
+		text, selected, err := p.render(p.out.AvailableBuffer(), &records[i])
+		if err != nil {
+			return cmp.Or(p.out.Flush(), err)
+		}
+		if selected {
 			p.printed++
-			p.out.Write(p.format(p.out.AvailableBuffer(), m)) // Flush returns the error
+			p.out.Write(text) // Flush returns the error
 		}
 	}
-	return n, p.out.Flush()
+	if undecided == 0 && p.selector.Undecided.Records > 0 && p.isEndless {
+		fmt.Fprintf(p.f.notes, "warning: the fields of some records cannot be read: %s\n", printable(p.selector.Undecided.Why))
+	}
+	return p.out.Flush()
 }
 
 // run prints until the consumer's ranges end, the limit is reached or ctx ends.
@@ -162,7 +162,7 @@ func (p *printer) run(ctx context.Context, x *client.Consumer) error {
 		case err != nil:
 			err = p.maybeSkip(ctx, err, x.Seek)
 		default:
-			_, err = p.write(records)
+			err = p.write(records)
 		}
 		if err != nil {
 			return err

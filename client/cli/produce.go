@@ -19,8 +19,10 @@ of each once it is acknowledged. --input takes:
   lines  one record on each line; handles a byte order mark, UTF-16 and CRLF
   raw    one record on each line, split at LF, every other byte unchanged
   jsonl  JSON objects with key, value, headers and time, as printed by
-         consume -o jsonl, kcat -J or rpk. Their topic and offset are ignored,
+         consume, dlq peek, kcat -J or rpk. Their topic and offset are ignored,
          and their partition is ignored unless --keep-partition is set.
+  csv    each row becomes a JSON object of strings, named by the heading;
+         --key-column names the column of the key
 
 After Ctrl-C, records already read have 5 seconds to be delivered; produce then
 names the last line it read and exits with status 130.
@@ -31,6 +33,7 @@ names the last line it read and exits with status 130.
   echo hello | teralog produce greetings
   teralog produce orders -K: -H tenantId=7 <orders.txt
   teralog produce orders --txn nightly-import <orders.txt
+  teralog produce orders --input csv --key-column order <corrections.csv
   echo o-17 | teralog produce expiries --delay 30m
   teralog consume orders --until-end -o jsonl | teralog produce copy --input jsonl -q
 `

@@ -89,7 +89,7 @@ func TestProduceFails(t *testing.T) {
 	s.fails("produce t -p -1", "v\n", 2, "partitions 0 to 2")
 	s.fails("produce t -z brotli", "v\n", 2, "-z")
 	s.fails("produce t --acks 2", "v\n", 2, "0, 1, all")
-	s.fails("produce t --input csv", "v\n", 2, "lines, jsonl")
+	s.fails("produce t --input xml", "v\n", 2, "lines, jsonl")
 	s.fails("produce t -o table", "v\n", 2, "text, jsonl")
 	s.fails("produce t -H novalue", "v\n", 2, "key=value")
 	s.fails("produce t --file /no/such/file", "", 1, "no such file")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/client/cli/internal/recordcsv"
 	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/internal/text/textfile"
 	"github.com/teralog/teralog/wire"
@@ -19,10 +20,21 @@ import (
 const maxLine = 16 << 20
 
 // A recordReader returns the text of one record at a time, and its line number.
-// It continues after a text that it refuses with TOO_LARGE.
+// It continues after an error for which badRecord returns a cause.
 type recordReader interface {
 	Next() ([]byte, error)
 	Line() int64
+}
+
+// badRecord returns why one record cannot be read, or nil if err ends the input.
+func badRecord(err error) error {
+	if tooLong, ok := errors.AsType[*wire.Error](err); ok && tooLong.Code == wire.CodeTooLarge {
+		return tooLong
+	}
+	if row, ok := errors.AsType[recordcsv.RowError](err); ok {
+		return row
+	}
+	return nil
 }
 
 // A source turns input text into records.
@@ -36,11 +48,20 @@ type source struct {
 	keepPartition bool
 	emptyIsNull   bool
 	warned        bool // about the encoding
+	csv           recordcsv.Reader
 }
 
 func newSource(f *flags) *source {
 	s := &source{}
-	s.format = f.Choice("input", "input format: lines, jsonl or raw; see above", "lines", "jsonl", "json", "raw")
+	s.format = f.Choice("input", "input format: lines, jsonl, csv or raw; see above", "lines", "jsonl", "json", "csv", "raw")
+	f.StringVar(&s.csv.KeyColumn, "key-column", "", "the column of --input csv that has each record's key")
+	f.Func("separator", `between the cells of --input csv: , ; | or '\t' (default: the one that fits the file)`, func(v string) error {
+		if v = unescape(v); len(v) != 1 || !strings.Contains(recordcsv.Separators, v) {
+			return errors.New(`expected , ; | or '\t'`)
+		}
+		s.csv.Separator = rune(v[0])
+		return nil
+	})
 	f.Func("k", "key of every record", func(v string) error { s.key = []byte(v); return nil })
 	f.Func("K", `delimiter between key and value, such as : or '\t'`, func(v string) error { s.delimiter = unescape(v); return nil })
 	f.Func("H", "a header of every record, key=value or key:value; may be repeated", func(v string) error {
@@ -70,8 +91,13 @@ func (s *source) bind(ctx context.Context, f *flags, c *client.Client, topic str
 		return usageError("-p %d: topic %s has partitions 0 to %d", s.partition, topic, n-1)
 	case s.keepPartition && (!s.isJSON() || f.IsSet("p")):
 		return usageError("--keep-partition requires --input jsonl and excludes -p")
+	case *s.format != "csv":
+		return f.forbid("needs --input csv", "key-column", "separator")
+	case f.IsSet("key-column") && (s.csv.KeyColumn == "" || s.key != nil):
+		return usageError("--key-column needs a name, and excludes -k")
 	}
-	return nil
+	s.csv.Notes = f.notes
+	return f.forbid("cannot be used with --input csv; see --key-column and --separator", "K")
 }
 
 func (s *source) isJSON() bool { return strings.HasPrefix(*s.format, "json") }
@@ -80,6 +106,9 @@ func (s *source) reader(in io.Reader) recordReader {
 	switch {
 	case *s.format == "raw":
 		return newRawLineReader(in, maxLine)
+	case *s.format == "csv":
+		s.csv.Lines = newLineReader(in, maxLine)
+		return &s.csv
 	case s.isJSON():
 		return recordjson.NewSplitter(in)
 	}
@@ -129,6 +158,9 @@ func (s *source) record(text []byte) (client.Record, error) {
 		}
 	} else {
 		r.Value = text
+		if s.csv.KeyColumn != "" {
+			r.Key = s.csv.Key()
+		}
 		if s.delimiter != "" {
 			var ok bool
 			if r.Key, r.Value, ok = bytes.Cut(text, []byte(s.delimiter)); !ok {

@@ -158,7 +158,7 @@ func TestLookupConditions(t *testing.T) {
 	var first foundPage
 	u.ok(nil, json.Unmarshal([]byte(u.nodes[0].awaitText("/api/lookup?topic=t&key=k&limit=1", "resume")), &first))
 	for query, want := range map[string]string{
-		"":                             "key or header is required",
+		"":                             "key, header or filter is required",
 		"header=":                      "header is empty",
 		"key=k&key=l":                  "given 2 times",
 		"key=k&encoding=hex":           "is not hex",

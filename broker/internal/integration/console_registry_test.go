@@ -98,7 +98,7 @@ func TestConsoleDecodes(t *testing.T) {
 		s.searches("key=o-1", 0, 2, 3, 4)
 		s.searches("key=*-2", 1)
 		s.searches("value="+url.QueryEscape(`*"state":"paid"*`), 2)
-		n.awaitText("/api/records?topic=shop&value=*x*", `"undecoded":{"records":1,"why":"schema 9: not in the registry"}`)
+		n.awaitText("/api/records?topic=shop&value=*x*", `"undecoded":{"records":1,"why":"shop/0@1: schema 9: not in the registry"}`)
 
 		// The brokers take turns, and continue each other's cursors through the key's three forms.
 		s.finds("topic=shop&key=o-1&limit=1", places{0: {0, 4, 2, 3}}, nil)

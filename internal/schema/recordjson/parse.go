@@ -3,8 +3,10 @@ package recordjson
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,20 +22,20 @@ import (
 )
 
 // fieldNames maps the fields of a JSON record, in lower case, to their meaning.
-// It covers the output of consume, `kcat -J` and `rpk topic consume`. Fields
+// It covers the output of consume, `dlq peek`, `kcat -J` and `rpk topic consume`. Fields
 // that map to "" describe the source and are ignored.
 var fieldNames = map[string]string{
 	"key": "key", "value": "value", "payload": "value", "headers": "headers",
 	"time": "time", "timestamp": "time", "ts": "time",
 	"topic": "topic", "partition": "partition", "offset": "offset", "appendtime": "appendTime", "leaderepoch": "leaderEpoch",
-	"tstype": "", "broker": "", "key_schema_id": "", "value_schema_id": "",
-	"keyerror": "", "valueerror": "", "keyschema": "schema", "valueschema": "schema",
+	"tstype": "", "broker": "", "keyerror": "", "valueerror": "", "attempts": "", "redrives": "", "reason": "",
+	"valueschema": "valueSchema", "keyschema": "decoded", "key_schema_id": "decoded", "value_schema_id": "decoded",
 }
 
 // ErrUnknownField suggests that the JSON is a value rather than a record.
 var ErrUnknownField = errors.New("unknown field")
 
-var errDecoded = errors.New("the record has been decoded, and its JSON would replace the Avro or Protobuf bytes; copy it with consume --schema-registry ''")
+var errDecoded = errors.New("the record has been decoded, and its JSON would replace the stored bytes; print it without a schema registry, as with consume --schema-registry ''")
 
 // ParseLine reads one JSON record. Every field is optional; a missing partition
 // is -1. The result may alias text.
@@ -50,25 +52,50 @@ func ParseLine(text []byte) (l Record, hasTime bool, err error) {
 	}
 	l.Partition = -1
 	seen := make([]string, 0, 16)
+	value, schema := []byte("null"), []byte(nil)
 	for pair := range slices.Chunk(parts, 2) {
 		name, _ := jsonBytes(pair[0])
 		field, known := fieldNames[strings.ToLower(string(name))]
 		switch {
 		case !known:
 			return l, false, fmt.Errorf("%w %.40q; a record has key, value, headers, time and partition", ErrUnknownField, name)
-		case field == "schema":
-			return l, false, errDecoded
 		case field == "" || string(pair[1]) == "null":
 			continue
+		case field == "decoded":
+			return l, false, errDecoded
 		case slices.Contains(seen, field):
 			return l, false, fmt.Errorf("the record's %s is given twice", field)
 		}
 		seen = append(seen, field)
+		switch field {
+		case "value":
+			value = pair[1]
+		case "valueSchema":
+			schema = pair[1]
+		}
 		if err := l.set(field, pair[1]); err != nil {
 			return l, false, fmt.Errorf("field %q: %w", name, err)
 		}
 	}
-	return l, slices.Contains(seen, "time"), nil
+	if schema != nil {
+		l.Value, err = reframe(value, schema)
+	}
+	return l, slices.Contains(seen, "time"), err
+}
+
+// reframe turns a decoded value of JSON Schema back into what its serializer writes. A key would
+// need its exact bytes, which decoding does not keep.
+func reframe(value, schema []byte) ([]byte, error) {
+	var label struct {
+		ID   uint32
+		Type string
+	}
+	if json.Unmarshal(schema, &label) != nil || label.Type != "JSON" || label.ID == 0 {
+		return nil, errDecoded
+	}
+	framed := bytes.NewBuffer(binary.BigEndian.AppendUint32([]byte{0}, label.ID))
+	err := json.Compact(framed, value)
+	return framed.Bytes(), err
 }
 
 func (l *Record) set(field string, v []byte) (err error) {
@@ -98,32 +125,52 @@ func (l *Record) set(field string, v []byte) (err error) {
 	return err
 }
 
-// jsonParts returns the elements of a JSON array, or the alternating names and values
-// of an object, in their order. They alias v. It returns nil if v is not valid JSON.
+// jsonParts is AppendParts that returns nil if v is not valid.
 func jsonParts(v []byte) [][]byte {
-	parts := make([][]byte, 0, 18)
-	d := decoders.Get().(*jsontext.Decoder)
-	defer decoders.Put(d)
-	d.Reset(bytes.NewBuffer(v), lenient...)
-	d.ReadToken() // the caller has seen the bracket
+	if parts, valid := AppendParts(make([][]byte, 0, 18), v); valid {
+		return parts
+	}
+	return nil
+}
+
+// AppendParts appends the elements of a JSON array, or the alternating names and values
+// of an object, in their order. They alias v, which must begin with its bracket.
+func AppendParts(parts [][]byte, v []byte) (_ [][]byte, valid bool) {
+	s := scanners.Get().(*scanner)
+	defer scanners.Put(s)
+	s.input = *bytes.NewBuffer(v)
+	d := &s.decoder
+	d.Reset(&s.input, lenient)
+	d.ReadToken()
 	for next := d.PeekKind(); next != '}' && next != ']'; next = d.PeekKind() {
 		part, err := d.ReadValue()
 		if err != nil {
-			return nil
+			return parts, false
 		}
 		end := int(d.InputOffset())
 		parts = append(parts, v[end-len(part):end])
 	}
-	if _, err := d.ReadToken(); err != nil || int(d.InputOffset()) < len(v) {
-		return nil
+	_, err := d.ReadToken()
+	return parts, err == nil && int(d.InputOffset()) == len(v)
+}
+
+// Text returns the content of a valid JSON string, and other JSON as it is. The result may alias v.
+func Text(v []byte) []byte {
+	if v[0] == '"' {
+		v, _ = jsonString(v) // what is not Unicode has been replaced
 	}
-	return parts
+	return v
+}
+
+type scanner struct {
+	input   bytes.Buffer
+	decoder jsontext.Decoder
 }
 
 var (
-	decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+	scanners = sync.Pool{New: func() any { return new(scanner) }}
 	// A header may be repeated, and a value that is JSON is stored whatever its escapes mean.
-	lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)}
+	lenient = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 )
 
 // jsonBytes reads a key, value or header. Null is nil, a string is its text,
@@ -154,7 +201,7 @@ func jsonString(v []byte) ([]byte, error) {
 	}
 	text, err := jsontext.AppendUnquote(make([]byte, 0, len(v)), v)
 	if err != nil { // ParseLine has checked all else
-		return nil, errors.New(`a \u escape is half of a surrogate pair; write binary data as {"base64":"…"}`)
+		return text, errors.New(`a \u escape is half of a surrogate pair; write binary data as {"base64":"…"}`)
 	}
 	return text, nil
 }

@@ -27,7 +27,7 @@ type Record struct {
 
 // Decoded is what a schema has made of a key or a value. The zero value adds nothing to a line.
 type Decoded struct {
-	JSON   []byte // takes the place of the stored bytes, so ParseLine refuses the line
+	JSON   []byte // takes the place of the stored bytes, so ParseLine may refuse the line
 	Schema []byte // a JSON object, set with JSON
 	Error  string // why the bytes are not decoded
 }
@@ -64,8 +64,14 @@ func AppendLine(dst []byte, l *Record) []byte {
 	dst = strconv.AppendInt(dst, int64(l.Epoch), 10)
 	dst = appendPart(dst, "key", l.Key, &l.DecodedKey)
 	dst = appendPart(dst, "value", l.Value, &l.DecodedValue)
-	dst = append(dst, `,"headers":[`...)
-	for i, h := range l.Headers {
+	dst = AppendHeaders(append(dst, `,"headers":`...), l.Headers)
+	return append(dst, "}\n"...)
+}
+
+// AppendHeaders appends an array of pairs.
+func AppendHeaders(dst []byte, headers []wire.Header) []byte {
+	dst = append(dst, '[')
+	for i, h := range headers {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
@@ -75,7 +81,7 @@ func AppendLine(dst []byte, l *Record) []byte {
 		dst = AppendBytes(dst, h.Value)
 		dst = append(dst, ']')
 	}
-	return append(dst, "]}\n"...)
+	return append(dst, ']')
 }
 
 // AppendBytes appends a key, a value or a part of a header.
@@ -86,6 +92,11 @@ func AppendBytes(dst, b []byte) []byte {
 	case utf8.Valid(b):
 		return AppendString(dst, b)
 	}
+	return AppendBinary(dst, b)
+}
+
+// AppendBinary appends bytes in the form for those that are not text.
+func AppendBinary(dst, b []byte) []byte {
 	dst = append(dst, `{"base64":"`...)
 	dst = base64.StdEncoding.AppendEncode(dst, b)
 	return append(dst, `"}`...)

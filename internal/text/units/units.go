@@ -168,3 +168,15 @@ func ParseTime(s string, now time.Time) (int64, error) {
 	}
 	return 0, fmt.Errorf("%q is not a time; write it like 2026-09-18T10:00:00Z, 2026-09-18, 1789034400000 (ms) or -15m", s)
 }
+
+// AppendTime appends milliseconds since the Unix epoch as a time in UTC, or "-" for the value that stands for no time.
+func AppendTime(dst []byte, ms int64) []byte {
+	if ms < -1<<60 {
+		return append(dst, '-')
+	}
+	t := time.UnixMilli(ms).UTC()
+	if y := t.Year(); y < 0 || y > 9999 {
+		return fmt.Appendf(dst, "%d ms", ms)
+	}
+	return t.AppendFormat(dst, time.RFC3339Nano)
+}

@@ -13,6 +13,7 @@ const (
 	lookupPages = 128
 	lookupBytes = lookupPages * pageBytes
 
+	maxWholeBytes     = 1 << 20 // of the matches in a response, unless they are of one page
 	matchedFieldBytes = 1 << 10
 	maxHistoryHeaders = 16
 )
@@ -26,12 +27,13 @@ type undelivered struct {
 // lookup searches pages in the order of the log. Merges and cancellations move records only
 // to its end, so a search that continues from an offset misses none, also after a failover.
 func (m *machine) lookup(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
-	resp := &wire.ListDelaysResponse{End: m.nextOffset()}
+	resp := &wire.ListDelaysResponse{End: m.nextOffset(), Whole: req.Whole}
 	var parts []undelivered
 	parts, resp.Next = m.undeliveredFrom(req.Topic, req.Search.Key, req.From)
-	size := 0
+	size, wholeBytes := 0, 0
 	for i, part := range parts {
-		if i > 0 && part.page != parts[i-1].page && (size >= lookupBytes || len(resp.Matches) >= max(int(req.Limit), 1)) {
+		isNewPage := i > 0 && part.page != parts[i-1].page
+		if isNewPage && (size >= lookupBytes || len(resp.Matches) >= max(int(req.Limit), 1)) {
 			resp.Next = part.page
 			break
 		}
@@ -39,6 +41,10 @@ func (m *machine) lookup(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		var entries []byte
 		if p != nil {
 			entries, _ = m.view(p) // damage is counted below
+		}
+		if isNewPage && wholeBytes > 0 && wholeBytes+len(entries) > maxWholeBytes {
+			resp.Next = part.page
+			break
 		}
 		size += len(entries)
 		if entries == nil {
@@ -48,10 +54,14 @@ func (m *machine) lookup(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		var rec wire.Record
 		for _, e := range p.holes.scan(entries, part.position, part.count) {
 			e.decode(&rec)
-			if req.Search.Matches(&rec) {
-				id := wire.DelayID{Target: p.target.id, Due: e.due, Serial: e.serial}
-				resp.Matches = append(resp.Matches, newMatch(id, part.staged, &rec))
+			if !req.Search.Matches(&rec) {
+				continue
 			}
+			match := newMatch(wire.DelayID{Target: p.target.id, Due: e.due, Serial: e.serial}, part.staged, &rec)
+			if req.Whole {
+				wholeBytes += makeWhole(&match, &rec)
+			}
+			resp.Matches = append(resp.Matches, match)
 		}
 	}
 	return resp
@@ -125,4 +135,14 @@ func newMatch(id wire.DelayID, staged bool, r *wire.Record) wire.DelayMatch {
 		}
 	}
 	return match
+}
+
+// makeWhole gives a match all of its record, and returns about how many bytes that is.
+func makeWhole(match *wire.DelayMatch, r *wire.Record) (size int) {
+	match.Key, match.Value, match.History = bytes.Clone(r.Key), bytes.Clone(r.Value), nil
+	for _, h := range r.Headers {
+		match.Headers = append(match.Headers, wire.Header{Key: bytes.Clone(h.Key), Value: bytes.Clone(h.Value)})
+		size += len(h.Key) + len(h.Value)
+	}
+	return size + len(r.Key) + len(r.Value)
 }

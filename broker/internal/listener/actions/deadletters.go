@@ -1,19 +1,23 @@
 package actions
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/teralog/teralog/broker/internal/listener/console"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
-// A redriveBody selects letters by their offsets in the dead-letter topic.
+// A redriveBody selects letters by their offsets in the dead-letter topic, and by their content.
 type redriveBody struct {
 	Group       string        `json:"group"`
 	Offsets     []wire.Offset `json:"offsets,omitzero"` // nil: any
 	Before      *wire.Offset  `json:"before"`           // exclusive; nil: any
+	Filter      []string      `json:"filter,omitzero"`  // nil: any
 	MaxRedrives int           `json:"max_redrives,omitempty"`
 }
 
@@ -28,15 +32,24 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 		return nil, err
 	}
 	slices.Sort(body.Offsets)
+	selector, err := r.selector(recordfilter.Letter, body.Filter)
+	if err != nil {
+		return nil, err
+	}
 	var end wire.Offset
-	o := client.RedriveOptions{Discard: discard, MaxRedrives: body.MaxRedrives, DryRun: true, Filter: func(l *client.DeadLetter) bool {
-		if !body.selects(l) {
+	var unavailable error // leaves all further letters
+	o := client.RedriveOptions{Discard: discard, MaxRedrives: body.MaxRedrives, DryRun: true, Filter: func(l *client.DeadLetter) (selected bool) {
+		if !body.selects(l) || unavailable != nil {
 			return false
 		}
-		end = l.Position + 1
-		return true
+		end = max(end, l.Position+1)
+		selected, unavailable = selector.SelectsAt(l.Position, &recordfilter.Record{
+			Topic: l.Topic, Partition: l.Partition, Offset: l.Offset, Time: l.Time, Key: l.Key, Value: l.Value, Headers: l.Headers, Reason: l.Reason,
+		})
+		return selected
 	}}
 	counts, err := r.client.Redrive(r.ctx, body.Group, o)
+	err = cmp.Or(err, console.Unavailable(unavailable), refuseUndecided(selector))
 	if r.ctx.Err() != nil {
 		return nil, wire.Errorf(wire.CodeTimeout, "the letters could not be read within %v; `teralog dlq` has no such limit", actionTimeout)
 	}
@@ -46,8 +59,8 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	body.Before = &end // letters that arrive from now on have not been shown
-	o.DryRun, o.Filter = false, body.selects
+	body.Before = new(end) // letters that arrive from now on have not been shown
+	o.DryRun = false
 
 	verb, p := "Redrive", &plan{result: result{"group": body.Group}, confirm: body}
 	if discard {
@@ -66,7 +79,7 @@ func planRedrive(r *request, discard bool) (*plan, error) {
 	p.apply = func() error {
 		done, err := r.client.Redrive(r.ctx, body.Group, o)
 		report(done)
-		return err
+		return cmp.Or(err, console.Unavailable(unavailable))
 	}
 	return p, nil
 }

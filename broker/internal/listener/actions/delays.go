@@ -10,20 +10,25 @@ import (
 
 func planCancel(r *request) (*plan, error) {
 	var body struct {
-		ID    *string         `json:"id"`
-		Topic *string         `json:"topic"`
-		Key   json.RawMessage `json:"key"`
+		ID     *string         `json:"id"`
+		Topic  *string         `json:"topic"`
+		Key    json.RawMessage `json:"key"`
+		Filter []string        `json:"filter"`
 	}
 	if err := r.decode(&body); err != nil {
 		return nil, err
 	}
 	switch {
+	case body.Filter != nil:
+		if body.ID == nil && body.Topic != nil && body.Key == nil {
+			return planCancelFiltered(r, *body.Topic, body.Filter)
+		}
 	case body.ID != nil && body.Topic == nil && body.Key == nil:
 		return planCancelID(r, *body.ID)
 	case body.ID == nil && body.Topic != nil && body.Key != nil:
 		return planCancelKey(r, *body.Topic, body.Key)
 	}
-	return nil, invalid("give either id, or both topic and key")
+	return nil, invalid("give either id, or both topic and key, or both topic and filter")
 }
 
 func planCancelID(r *request, text string) (*plan, error) {

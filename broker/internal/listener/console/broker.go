@@ -71,10 +71,10 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/session", Serve: func(q *Query) (any, error) { return b.session(q), nil }},
 		{Path: "/api/health", Serve: b.health},
 		{Path: "/api/brokers", Serve: func(q *Query) (any, error) { return q.ops.Brokers() }},
-		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation"}, Serve: b.fetch},
+		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation", "filter"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
-		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "resume", "isolation"},
+		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "filter", "resume", "isolation"},
 			Serve: b.searchRecords},
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header", "form"}, Write: b.download},
 	}

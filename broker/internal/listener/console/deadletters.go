@@ -11,7 +11,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/schema/schemaregistry"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -33,6 +34,8 @@ type DeadLetterPage struct {
 	Letters []DeadLetter `json:"letters"`
 	Next    wire.Offset  `json:"next"`
 	More    bool         `json:"more"`
+
+	Undecoded recordfilter.Undecided `json:"undecoded,omitzero"` // as in a RecordPage
 }
 
 // A DeadLetter is the preview of a record and of the teralog.* headers that
@@ -58,6 +61,7 @@ func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
 
 func (b *Broker) listDeadLetters(q *Query) (any, error) {
 	page := &DeadLetterPage{Letters: []DeadLetter{}, Next: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0))}
+	selector := q.filterParam(recordfilter.Letter)
 	return page, b.withTopic(q, func(t *coord.Topic) error {
 		r, err := q.ops.OpenReader(t, 0)
 		if err != nil {
@@ -67,8 +71,9 @@ func (b *Broker) listDeadLetters(q *Query) (any, error) {
 		page.Next = max(page.Next, r.Start)
 		page.More = page.Next < r.End
 		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
-			err = page.read(r, t.Name, q.decoder)
+			err = page.read(r, t.Name, selector)
 		}
+		page.Undecoded = selector.Undecided
 		for _, l := range page.Letters {
 			q.ops.Reveal(0, l.Offset, l.Key.shown()+l.Value.shown())
 		}
@@ -98,14 +103,14 @@ func (b *Broker) groupOf(topic string) string {
 var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
 
 // read adds the committed letters of one fetch.
-func (page *DeadLetterPage) read(r *ops.Reader, topic string, d *schemaregistry.Decoder) error {
+func (page *DeadLetterPage) read(r *ops.Reader, topic string, s *recordfilter.Selector) error {
 	result, err := r.Fetch(page.Next, 256<<10, true)
 	if err != nil {
 		return err
 	}
 	for batch, err := range wire.Batches(result.Data) {
 		if err == nil && !aborted(&result, batch) {
-			err = eachRecord(batch, func(_ wire.Batch, r *wire.Record) error { return page.add(d, topic, r) })
+			err = eachRecord(batch, func(_ wire.Batch, r *wire.Record) error { return page.add(s, topic, r) })
 		}
 		if err != nil {
 			return err
@@ -118,12 +123,19 @@ func (page *DeadLetterPage) read(r *ops.Reader, topic string, d *schemaregistry.
 	return nil
 }
 
-func (page *DeadLetterPage) add(d *schemaregistry.Decoder, topic string, r *wire.Record) error {
+func (page *DeadLetterPage) add(s *recordfilter.Selector, topic string, r *wire.Record) error {
 	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
 		return nil
 	}
+	letter := &recordfilter.Record{Record: *r, Topic: topic}
+	if e, sealed := handlertopic.Open(*r); sealed {
+		letter = &recordfilter.Record{Record: e.Record, Topic: e.Topic, Partition: e.Partition, Reason: e.Reason}
+	}
+	if selected, err := s.Selects(letter); !selected {
+		return Unavailable(err)
+	}
 	key, value := subjects(topic, r.Headers)
-	l := DeadLetter{r.Offset, previewDecoded(d, key, r.Key, maxKeyBytes), previewDecoded(d, value, r.Value, maxKeyBytes), historyOf(r.Headers)}
+	l := DeadLetter{r.Offset, previewDecoded(s.Decoder, key, r.Key, maxKeyBytes), previewDecoded(s.Decoder, value, r.Value, maxKeyBytes), historyOf(r.Headers)}
 	page.Letters, page.Next = append(page.Letters, l), r.Offset+1
 	return nil
 }

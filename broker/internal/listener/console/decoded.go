@@ -21,12 +21,6 @@ type Decoded struct {
 	Schema schemaregistry.Label `json:"schema"`
 }
 
-// Undecoded counts the records that a search could compare only as bytes.
-type Undecoded struct {
-	Records int64  `json:"records"`
-	Why     string `json:"why"` // for the first of them
-}
-
 // subjects returns those of a record's key and value.
 func subjects(topic string, headers []wire.Header) (key, value schemaregistry.Subject) {
 	topic = handlertopic.Origin(topic, headers)
@@ -65,19 +59,4 @@ func previewOfHead(d *schemaregistry.Decoder, of schemaregistry.Subject, head []
 		shown.Decoded.Cut = true
 	}
 	return shown
-}
-
-// matches compares a pattern with a key or a value, both as it is stored and decoded.
-func (s *search) matches(p []byte, pattern string) bool {
-	if glob(p, pattern) {
-		return true
-	}
-	r := s.decoder.Decode(schemaregistry.Subject{Topic: s.page.Topic}, p)
-	if r.Err != nil {
-		if s.page.Undecoded == nil {
-			s.page.Undecoded = &Undecoded{Why: r.Err.Error()}
-		}
-		s.page.Undecoded.Records++
-	}
-	return glob(r.Text(), pattern)
 }

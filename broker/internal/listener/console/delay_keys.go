@@ -21,6 +21,9 @@ func listDelaysByKey(l *lookup) (any, error) {
 	if err := l.findKeys(); err != nil {
 		return page, err
 	}
+	if len(l.selector.Filter) > 0 {
+		return page, wire.Errorf(wire.CodeInvalidRequest, "only a scan finds such a key; use /api/lookup/delays")
+	}
 	page.Incomplete = l.keys.err != nil
 	for i := range l.keys.forms {
 		l.useKey(i)

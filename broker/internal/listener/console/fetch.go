@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/schema/recordjson"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
@@ -29,6 +30,8 @@ type Fetched struct {
 	Next    wire.Offset       `json:"next"`              // the offset to ask for next
 	End     wire.Offset       `json:"end"`               // the high watermark
 	Waiting string            `json:"waiting,omitempty"` // the open transaction that keeps Next from End
+
+	Undecoded recordfilter.Undecided `json:"undecoded,omitzero"` // as in a RecordPage
 }
 
 // fetch reads one partition as a consumer does, under the caller's quotas.
@@ -45,9 +48,14 @@ func (b *Broker) fetch(q *Query) (any, error) {
 		return nil, err
 	}
 	limit := int(q.Number("limit", 1, maxFetchRecords, 100))
+	selector := q.filterParam(recordfilter.Stored)
 	req, leader, err := b.parseFetch(q, t)
 	if err != nil {
 		return nil, err
+	}
+	req.Filter = selector.DelegatedHeaders()
+	if forms, _ := selector.Delegated(q.decoder, t.Name); len(forms) == 1 { // as in indexedParts
+		req.Filter = forms[0]
 	}
 	result, err := b.poll(q, leader, *req)
 	if err != nil {
@@ -68,7 +76,8 @@ func (b *Broker) fetch(q *Query) (any, error) {
 		return nil, err
 	}
 	defer b.decodings.Release()
-	err = f.add(t.Name, result, limit)
+	err = f.add(t.Name, result, limit, selector)
+	f.Undecoded = selector.Undecided
 	if req.ReadCommitted && result.Stable <= f.Next && f.Next < f.End {
 		f.Waiting = describeOpenTxn(t.Name, result.Partition, result.Stable)
 	}
@@ -112,7 +121,7 @@ func (b *Broker) parseFetch(q *Query, t *coord.Topic) (_ *wire.FetchRequest, lea
 	return req, r.Leader, err
 }
 
-func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {
+func (f *Fetched) add(topic string, result *wire.FetchResult, limit int, selector *recordfilter.Selector) error {
 	err := eachRecord(result.Data, func(batch wire.Batch, r *wire.Record) error {
 		if r.Offset < f.Next || aborted(result, batch) {
 			return nil
@@ -120,8 +129,11 @@ func (f *Fetched) add(topic string, result *wire.FetchResult, limit int) error {
 		if f.Next = r.Offset; len(f.Records) == limit {
 			return errEnough
 		}
-		f.Records = append(f.Records, wholeRecord(topic, result.Partition, batch, r))
-		return nil
+		selected, err := selector.Selects(&recordfilter.Record{Record: *r, Topic: topic, Partition: result.Partition})
+		if selected {
+			f.Records = append(f.Records, wholeRecord(topic, result.Partition, batch, r))
+		}
+		return Unavailable(err)
 	})
 	if err == errEnough {
 		return nil

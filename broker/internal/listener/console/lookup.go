@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,17 +35,18 @@ type LookupPage struct {
 	Waiting string `json:"waiting,omitempty"` // an open transaction that the look-up has to wait for
 
 	// The gaps of this page.
-	Damaged     []Unreadable          `json:"damaged"`
-	Offline     []node.OfflineReplica `json:"offline"`
-	KeysUnknown string                `json:"keys_unknown,omitempty"` // why the key was not searched for in the schema registry's framing
+	Damaged     []Unreadable           `json:"damaged"`
+	Offline     []node.OfflineReplica  `json:"offline"`
+	KeysUnknown string                 `json:"keys_unknown,omitempty"` // why the key was not searched for in the schema registry's framing
+	Undecoded   recordfilter.Undecided `json:"undecoded,omitzero"`     // as in a RecordPage
 }
 
 func (b *Broker) lookupRoutes() []Route {
-	common := []string{"topic", "key", "header", "encoding", "key-topic", "limit", "resume"}
+	common := []string{"topic", "key", "header", "filter", "encoding", "key-topic", "limit", "resume"}
 	all := slices.Concat(common, []string{"from", "to", "clock", "isolation", "form"})
 	return []Route{
-		{Path: "/api/lookup", Params: all, Repeats: "header", Serve: b.serveLookup(lookupRecords)},
-		{Path: "/api/lookup/delays", Params: common, Repeats: "header", Serve: b.serveLookup(lookupDelays)},
+		{Path: "/api/lookup", Params: all, Repeats: "header", Serve: b.serveLookup(recordfilter.Stored, lookupRecords)},
+		{Path: "/api/lookup/delays", Params: common, Repeats: "header", Serve: b.serveLookup(recordfilter.Delayed, lookupDelays)},
 		{Path: "/api/lookup/related", Params: []string{"topic", "partition", "resume"}, Repeats: "partition", Serve: b.listRelated},
 		{Path: "/api/lookup/states", Params: []string{"topic", "group", "record"}, Repeats: "record", Serve: b.listStates},
 	}
@@ -59,6 +61,7 @@ type lookup struct {
 	topic    *coord.Topic
 	filter   wire.Filter // with the current form of the key
 	keys     lookupKeys
+	selector *recordfilter.Selector // the conditions that leaders cannot apply
 	limit    int
 	deadline time.Duration
 
@@ -69,9 +72,10 @@ type lookup struct {
 	page         LookupPage
 }
 
-func (b *Broker) serveLookup(serve func(*lookup) error) func(*Query) (any, error) {
+func (b *Broker) serveLookup(kind recordfilter.Kind, serve func(*lookup) error) func(*Query) (any, error) {
 	return func(q *Query) (any, error) {
 		return b.withLookup(q, func(l *lookup) (any, error) {
+			l.selector = q.filterParam(kind)
 			if err := l.findKeys(); err != nil {
 				return nil, err
 			}
@@ -94,7 +98,7 @@ func (b *Broker) withLookup(q *Query, serve func(*lookup) (any, error)) (any, er
 	}
 	defer b.lookups.Release()
 	now := b.Now()
-	l := &lookup{b: b, q: q, filter: parseFilter(q), deadline: now.Mono + maxLookupTime,
+	l := &lookup{b: b, q: q, filter: parseFilter(q), selector: q.Selector(recordfilter.Delayed, nil), deadline: now.Mono + maxLookupTime,
 		page: LookupPage{Records: []any{}, Now: now.Wall, Damaged: []Unreadable{}, Offline: []node.OfflineReplica{}}}
 	l.refreshMetadata()
 	var err error
@@ -135,6 +139,17 @@ func (l *lookup) run(id wire.TopicID, round func()) error {
 		before = l.steps
 		round()
 	}
+}
+
+// selects applies the selector. If the registry fails, the request ends before the record.
+func (l *lookup) selects(r *recordfilter.Record) (selected, goesOn bool) {
+	selected, err := l.selector.Selects(r)
+	l.gaps += l.selector.Undecided.Records - l.page.Undecoded.Records
+	l.page.Undecoded = l.selector.Undecided
+	if err != nil {
+		l.refusal = Unavailable(err)
+	}
+	return selected, err == nil
 }
 
 func (l *lookup) full() bool { return l.found >= l.limit || l.bytes >= maxLookupBytes }

@@ -6,6 +6,8 @@ import (
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/delaysearch"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -46,6 +48,9 @@ func (l *lookup) askShards() {
 	errs := task.Parallel(len(l.open), func(i int) error {
 		r := l.open[i]
 		req := &wire.ListDelaysRequest{Shard: r.partition, Topic: l.topic.ID, Limit: uint32(l.limit - l.found), Search: &l.filter, From: r.at}
+		if req.Whole = len(l.selector.Filter) > 0; req.Whole { // few of them may be selected
+			req.Limit = maxRecords
+		}
 		return l.b.ask(l.q, l.leader(r), req, &responses[i])
 	})
 	for i, r := range l.open {
@@ -58,12 +63,25 @@ func (l *lookup) askShards() {
 }
 
 func (l *lookup) takeDelays(r *lookupRange, resp *wire.ListDelaysResponse) {
-	for _, m := range resp.Matches {
-		key, value := subjects(l.topic.Name, m.History)
-		l.page.Records = append(l.page.Records, foundDelay{m.ID.String(), m.ID.Target.Partition, m.ID.Due, m.Staged,
-			previewOfHead(l.q.decoder, key, m.Key, m.KeyBytes), previewOfHead(l.q.decoder, value, m.Value, m.ValueBytes), historyOf(m.History)})
+	if len(l.selector.Filter) > 0 && !resp.Whole {
+		l.fail(r, delaysearch.ErrOldCoordinator)
+		return
 	}
-	l.found += len(resp.Matches)
+	var found []any
+	for _, m := range resp.Matches {
+		selected, goesOn := l.selects(recordfilter.OfDelay(l.topic.Name, &m))
+		if !goesOn {
+			return
+		}
+		if selected {
+			headers := slices.Concat(m.History, m.Headers)
+			key, value := subjects(l.topic.Name, headers)
+			found = append(found, foundDelay{m.ID.String(), m.ID.Target.Partition, m.ID.Due, m.Staged,
+				previewOfHead(l.q.decoder, key, m.Key, m.KeyBytes), previewOfHead(l.q.decoder, value, m.Value, m.ValueBytes), historyOf(headers)})
+		}
+	}
+	l.page.Records = append(l.page.Records, found...)
+	l.found += len(found)
 	if resp.Unreadable > 0 {
 		l.skipDamage(r, resp.Next, fmt.Sprintf("%d delayed records in %s are unreadable", resp.Unreadable, l.searched.Name))
 	}

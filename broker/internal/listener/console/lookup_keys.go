@@ -2,9 +2,12 @@ package console
 
 import (
 	"cmp"
+	"errors"
 	"hash/crc32"
 	"time"
 
+	"github.com/teralog/teralog/internal/schema/recordfilter"
+	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,12 +22,26 @@ type lookupKeys struct {
 // findKeys sets l.keys. The key-topic parameter names the topic whose subject applies, as to its dead letters.
 func (l *lookup) findKeys() error {
 	q := l.q
-	if l.filter.Key != nil && q.OneOf("encoding", "text", "hex", "base64") == "text" {
+	if len(l.filter.Headers) == 0 {
+		l.filter.Headers = l.selector.DelegatedHeaders().Headers
+	}
+	if l.filter.Key == nil {
+		forms, err := l.selector.Delegated(q.decoder, l.topic.Name)
+		for _, form := range forms {
+			l.keys.forms = append(l.keys.forms, form.Key)
+		}
+		return Unavailable(err)
+	}
+	if q.OneOf("encoding", "text", "hex", "base64") == "text" {
 		topic := cmp.Or(q.Text("key-topic"), l.topic.Name)
 		if err := q.Authorize(wire.ResourceTopic, topic); err != nil {
 			return err
 		}
 		l.keys.forms, l.keys.err = q.decoder.Keys(topic, string(l.filter.Key))
+	}
+	if errors.Is(l.keys.err, schemaregistry.ErrNeedsScan) {
+		l.selector.Filter = append(l.selector.Filter, recordfilter.Key(string(l.filter.Key)))
+		l.keys, l.filter.Key = lookupKeys{}, nil
 	}
 	l.keys.forms = append(l.keys.forms, l.filter.Key)
 	return nil

@@ -40,8 +40,8 @@ func parseFilter(q *Query) (f wire.Filter) {
 		}
 		f.Headers = append(f.Headers, h)
 	}
-	if f.IsZero() {
-		q.fail("key or header is required")
+	if f.IsZero() && !q.values.Has("filter") {
+		q.fail("key, header or filter is required")
 	}
 	if q.err == nil {
 		q.err = f.Check()

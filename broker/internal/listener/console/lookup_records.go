@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -180,7 +181,13 @@ func (l *recordLookup) takeBatches(r *lookupRange, result *wire.FetchResult) {
 			l.advance(r, rec.Offset)
 			return errEnough
 		}
-		l.add(r.partition, batch, rec)
+		selected, goesOn := l.selects(&recordfilter.Record{Record: *rec, Topic: l.topic.Name, Partition: r.partition})
+		if !goesOn {
+			return errEnough
+		}
+		if selected {
+			l.add(r.partition, batch, rec)
+		}
 		l.advance(r, rec.Offset+1)
 		return nil
 	}

@@ -3,7 +3,6 @@ package console
 import (
 	"bytes"
 	"encoding/hex"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
@@ -145,50 +144,4 @@ func isText(p []byte) bool {
 	return utf8.Valid(p) && bytes.IndexFunc(p, func(r rune) bool {
 		return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == 0x7f
 	}) < 0
-}
-
-// matching returns a filter for records. key and value are patterns; header is
-// NAME or NAME=PATTERN. Empty arguments match everything, and NAME= matches an
-// empty value that is not null.
-func (s *search) matching(key, value, header string) func(*wire.Record) bool {
-	name, of, valued := strings.Cut(header, "=")
-	return func(r *wire.Record) bool {
-		if !s.matches(r.Key, key) || !s.matches(r.Value, value) {
-			return false
-		}
-		if header == "" {
-			return true
-		}
-		for _, h := range r.Headers {
-			if string(h.Key) != name {
-				continue
-			}
-			if !valued || of != "" && glob(h.Value, of) || of == "" && h.Value != nil && len(h.Value) == 0 {
-				return true
-			}
-		}
-		return false
-	}
-}
-
-// glob matches p against a pattern that may begin or end with *. The empty
-// pattern matches everything.
-func glob(p []byte, pattern string) bool {
-	if pattern == "" {
-		return true
-	}
-	rest, head := strings.CutPrefix(pattern, "*")
-	rest, tail := strings.CutSuffix(rest, "*")
-	want := []byte(rest)
-	switch {
-	case p == nil:
-		return false
-	case head && tail:
-		return bytes.Contains(p, want)
-	case head:
-		return bytes.HasSuffix(p, want)
-	case tail:
-		return bytes.HasPrefix(p, want)
-	}
-	return bytes.Equal(p, want)
 }

@@ -3,6 +3,7 @@ package console
 import (
 	"testing"
 
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -10,7 +11,8 @@ func TestMatching(t *testing.T) {
 	f := func(want bool, key, value, header string) {
 		t.Helper()
 		r := &wire.Record{Key: []byte("order-1"), Headers: []wire.Header{{Key: []byte("a"), Value: []byte{}}, {Key: []byte("a"), Value: []byte("x=1")}, {Key: []byte("n")}}}
-		if got := new(search).matching(key, value, header)(r); got != want {
+		s := recordfilter.Selector{Filter: patterns(key, value, header)}
+		if got, _ := s.Selects(&recordfilter.Record{Record: *r}); got != want {
 			t.Fatalf("key %q, value %q, header %q: %v", key, value, header, got)
 		}
 	}

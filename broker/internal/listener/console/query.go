@@ -44,7 +44,7 @@ func parseQuery(r *http.Request, route Route) *Query {
 		switch {
 		case !slices.Contains(route.Params, name):
 			q.fail("unknown parameter %q; expected: %s", name, cmp.Or(strings.Join(route.Params, ", "), "none"))
-		case len(all) > 1 && name != route.Repeats:
+		case len(all) > 1 && name != route.Repeats && name != "filter":
 			q.fail("%s is given %d times", name, len(all))
 		case all[0] == "" && r.Method == http.MethodPost:
 			// An unset shell variable must not drop a condition, a delay or a dry run.

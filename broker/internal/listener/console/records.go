@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/rules/handlertopic"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/mem"
@@ -43,7 +44,7 @@ type RecordPage struct {
 	Offline []node.OfflineReplica `json:"offline,omitempty"` // partitions that could not be searched
 	Waiting string                `json:"waiting,omitempty"` // an open transaction whose matches are left out
 
-	Undecoded *Undecoded `json:"undecoded,omitempty"`
+	Undecoded recordfilter.Undecided `json:"undecoded,omitzero"` // the records that are left out, since the conditions could not be evaluated
 }
 
 // Unreadable is a range of offsets that a search skipped. To is exclusive.
@@ -89,26 +90,27 @@ func (b *Broker) withTopic(q *Query, read func(*coord.Topic) error) error {
 // searchRecords answers /api/records. A filter without a partition, or
 // partition=all, searches the whole topic.
 func (b *Broker) searchRecords(q *Query) (any, error) {
-	key, value, header := q.Text("key"), q.Text("value"), q.Text("header")
 	s := &search{
 		ops: &q.ops, now: b.Now, ctx: q.Context(), deadline: b.Now().Mono + maxSearchTime,
 		decoder: q.decoder, origin: parseOrigin(q, b.Now()), limit: int(q.Number("limit", 1, maxRecords, 50)),
 		page: RecordPage{Topic: q.Text("topic"), Partition: -1, Start: -1, Committed: -1, From: -1, To: -1, Records: []Record{}, Damaged: []Unreadable{}},
 	}
-	s.match, s.committed = s.matching(key, value, header), readsCommitted(q)
-	if p := q.Text("partition"); p == "all" || p == "" && key+value+header != "" {
+	s.selector, s.committed = q.filterParam(recordfilter.Stored), readsCommitted(q)
+	s.selector.Filter = append(patterns(q.Text("key"), q.Text("value"), q.Text("header")), s.selector.Filter...)
+	var run func(*coord.Topic) error
+	if p := q.Text("partition"); p == "all" || p == "" && len(s.selector.Filter) > 0 {
 		cursor := parseCursor(q)
-		return &s.page, b.withTopic(q, func(t *coord.Topic) error {
-			defer s.reveal()
-			s.exact = s.indexedParts(t, key, header)
-			return s.allPartitions(t, cursor)
-		})
+		run = func(t *coord.Topic) error { return s.allPartitions(t, cursor) }
+	} else {
+		partition := q.Number("partition", 0, math.MaxInt32, 0)
+		run = func(t *coord.Topic) error { return s.onePartition(t, partition) }
 	}
-	partition := q.Number("partition", 0, math.MaxInt32, 0)
 	return &s.page, b.withTopic(q, func(t *coord.Topic) error {
 		defer s.reveal()
-		s.exact = s.indexedParts(t, key, header)
-		return s.onePartition(t, partition)
+		s.exact = s.indexedParts(t)
+		err := run(t)
+		s.page.Undecoded = s.selector.Undecided
+		return err
 	})
 }
 

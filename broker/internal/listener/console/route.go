@@ -17,7 +17,7 @@ type Route struct {
 	Path    string
 	Post    bool     // it is an action; otherwise it serves GET and HEAD
 	Params  []string // accepted query parameters
-	Repeats string   // the parameter that may be given more than once
+	Repeats string   // the parameter that may be given more than once, as filter always may
 	Page    string   // if set, the navigation links to the page in static/<Page>.js
 
 	// Serve returns a value to send as JSON.

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/storage"
@@ -38,8 +39,8 @@ type search struct {
 	now       func() mem.Now
 	ctx       context.Context
 	deadline  time.Duration
-	match     func(*wire.Record) bool
-	exact     []wire.Filter // the index serves these, and match implies one of them; nil: no index
+	selector  *recordfilter.Selector
+	exact     []wire.Filter // the index serves these, and the selector implies one of them; nil: no index
 	decoder   *schemaregistry.Decoder
 	origin    origin
 	limit     int
@@ -47,6 +48,7 @@ type search struct {
 
 	bytes  int // examined so far
 	window window
+	record recordfilter.Record // the one that selector has seen last
 	page   RecordPage
 }
 
@@ -197,13 +199,15 @@ func (s *search) forward(r *ops.Reader, from wire.Offset, want int) (wire.Offset
 			return nil
 		}
 		at = rec.Offset + 1
-		if s.page.Looked++; s.match(rec) {
+		s.page.Looked++
+		selected, err := s.selects(r, rec)
+		if selected {
 			s.page.Records = append(s.page.Records, newRecord(s.decoder, s.page.Topic, r.ID.Partition, rec).in(batch))
 			if want--; want == 0 {
 				return errEnough
 			}
 		}
-		return nil
+		return err
 	})
 	switch {
 	case err == errEnough:
@@ -214,6 +218,12 @@ func (s *search) forward(r *ops.Reader, from wire.Offset, want int) (wire.Offset
 		err = wire.Errorf(wire.CodeOffsetNotAvailable, "offset %d cannot be read yet", from)
 	}
 	return min(next, r.End), err
+}
+
+func (s *search) selects(r *ops.Reader, rec *wire.Record) (bool, error) {
+	s.record = recordfilter.Record{Record: *rec, Topic: s.page.Topic, Partition: r.ID.Partition}
+	selected, err := s.selector.Selects(&s.record)
+	return selected, Unavailable(err)
 }
 
 func (s *search) read(r *ops.Reader, at wire.Offset, maxBytes int, visit func(wire.Batch, *wire.Record) error) (first, next wire.Offset, err error) {

@@ -57,12 +57,13 @@ func (s *search) readWindow(r *ops.Reader, before wire.Offset, want int) (stretc
 			return nil
 		}
 		x.looked++
-		if s.match(rec) {
+		selected, err := s.selects(r, rec)
+		if selected {
 			x.matches++
 			x.found = append(x.found, newRecord(s.decoder, s.page.Topic, r.ID.Partition, rec).in(batch))
 			x.found = x.found[max(len(x.found)-want, 0):]
 		}
-		return nil
+		return err
 	}
 	for range maxWindowReads {
 		first, next, err := r.Batches(at, max(s.window.bytes, 1), func(batches []byte) error {

@@ -1,8 +1,6 @@
 package console
 
 import (
-	"strings"
-
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -11,38 +9,14 @@ import (
 // firstSkipOffsets is how far a backward search asks the index first.
 const firstSkipOffsets = 4096
 
-// indexedParts returns the conditions of a search that have no wildcard, if the topic's index serves them.
+// indexedParts returns the exact conditions of a search, if the topic's index serves them.
 // There is one filter for each stored form of the key.
-func (s *search) indexedParts(t *coord.Topic, key, header string) []wire.Filter {
-	exact := func(pattern string) bool { return pattern != "" && strings.Trim(pattern, "*") == pattern }
-	var f wire.Filter
-	if name, value, _ := strings.Cut(header, "="); exact(value) {
-		f.Headers = []wire.Header{{Key: []byte(name), Value: []byte(value)}}
+func (s *search) indexedParts(t *coord.Topic) []wire.Filter {
+	filters, _ := s.selector.Delegated(s.decoder, t.Name) // without the registry, the search fails at the first key that needs it
+	if !t.Config.KeyIndex().Serves(&filters[0]) {
+		return nil
 	}
-	withKey := wire.Filter{Key: []byte(key), Headers: f.Headers}
-	if exact(key) && t.Config.KeyIndex().Serves(&withKey) {
-		if framed, known := s.framedKeys(t.Name, key); known {
-			all := []wire.Filter{withKey}
-			for _, key := range framed {
-				all = append(all, wire.Filter{Key: key, Headers: f.Headers})
-			}
-			return all
-		}
-	}
-	if t.Config.KeyIndex().Serves(&f) {
-		return []wire.Filter{f}
-	}
-	return nil
-}
-
-// framedKeys returns the stored keys that decode to a text, if they can be known without a scan.
-// The keys in a handler's topics have the schemas of other topics.
-func (s *search) framedKeys(topic, text string) (keys [][]byte, known bool) {
-	if s.decoder != nil && (text[0] == '{' || wire.IsRetryTopic(topic) || wire.IsDeadLetterTopic(topic)) {
-		return nil, false
-	}
-	keys, err := s.decoder.Keys(topic, text)
-	return keys, err == nil
+	return filters
 }
 
 // skipMisses moves a search past offsets that hold no match. It stops at any error,

@@ -89,21 +89,26 @@ export const seek = (group) => ({
   outcome: (r) => `Moved ${counted(r.moves.length, "offset")}.`,
 });
 
-// Without a letter, {offset, origin}, redrive and discard take all.
-const letters = (letter) => (letter ? `the letter from ${letter.origin}` : "all dead letters");
-const selection = (group, letter) => ({ body: { group, offsets: letter && [letter.offset] } });
+// Without a letter, {offset, origin}, redrive and discard take all that match the filter, which may be empty.
+const letters = (letter, filter) => (letter ? `the letter from ${letter.origin}` : filter ? `the letters that match ${filter}` : "all dead letters");
+const selection = (group, letter, filter) => ({ body: { group, offsets: letter && [letter.offset], filter: !letter && filter ? [filter] : undefined } });
 
-export const redrive = (group, letter) => ({
-  title: `Redrive ${letters(letter)}`, verb: "Redrive", path: "/api/dead-letters/redrive",
-  request: () => selection(group, letter), outcome: (r) => `Handed ${counted(r.moved, "letter")} back to the group.`,
+export const redrive = (group, letter, filter) => ({
+  title: `Redrive ${letters(letter, filter)}`, verb: "Redrive", path: "/api/dead-letters/redrive",
+  request: () => selection(group, letter, filter), outcome: (r) => `Handed ${counted(r.moved, "letter")} back to the group.`,
 });
 
-export const discard = (group, letter) => ({
-  title: `Discard ${letters(letter)}`, verb: "Discard", path: "/api/dead-letters/discard", danger: true,
-  request: () => selection(group, letter), outcome: (r) => `Discarded ${counted(r.moved, "letter")}.`,
+export const discard = (group, letter, filter) => ({
+  title: `Discard ${letters(letter, filter)}`, verb: "Discard", path: "/api/dead-letters/discard", danger: true,
+  request: () => selection(group, letter, filter), outcome: (r) => `Discarded ${counted(r.moved, "letter")}.`,
 });
 
 export const cancelDelay = (id) => ({
   title: "Cancel a delayed record", verb: "Cancel the record", path: "/api/delays/cancel", danger: true,
   request: () => ({ body: { id } }), outcome: () => "The record is cancelled.",
+});
+
+export const cancelDelays = (topic, filter) => ({
+  title: `Cancel the delayed records that match ${filter}`, verb: "Cancel the records", path: "/api/delays/cancel", danger: true,
+  request: () => ({ body: { topic, filter: [filter] } }), outcome: (r) => `Cancelled ${count(r.cancelled)} of ${counted(r.matched, "record")}.`,
 });

@@ -1,8 +1,9 @@
 // Dead-letter topics, and the letters that wait in one.
-import { h, bytes, count, duration, moment } from "./dom.js";
+import { h, say, bytes, count, duration, moment } from "./dom.js";
 import { shown } from "./bytes.js";
 import { heading, subheading, table, refreshing } from "./live.js";
 import { actionButton } from "./dialog.js";
+import { filterForm, undecided } from "./filter.js";
 import { discard, redrive } from "./actions.js";
 
 const address = (topic) => `#/dead-letters/${encodeURIComponent(topic)}`;
@@ -22,11 +23,12 @@ function allTopics() {
 
 function oneTopic(topic, query) {
   let group = "";
+  const filter = query.get("filter") ?? "", unread = h("p", { class: "notice bad", hidden: true });
   const buttons = (suffix, letter) => [
-    actionButton(`Redrive${suffix}`, () => redrive(group, letter), () => refresh()),
-    actionButton(`Discard${suffix}`, () => discard(group, letter), () => refresh()),
+    actionButton(`Redrive${suffix}`, () => redrive(group, letter, filter), () => refresh()),
+    actionButton(`Discard${suffix}`, () => discard(group, letter, filter), () => refresh()),
   ];
-  const forAll = h("div", { class: "controls", hidden: true }, buttons(" all"));
+  const forAll = h("div", { class: "controls", hidden: true }, buttons(filter ? " all that match" : " all"));
   const hint = h("p", { class: "summary", hidden: true }, "Their group is unknown. To hand them back, run ", h("code", {}, "teralog dlq redrive GROUP"), ".");
   const rows = table([
     { title: "Origin", text: origin,
@@ -38,17 +40,19 @@ function oneTopic(topic, query) {
     { title: "Key", wrap: true, text: (l) => shown(l.key) },
     { title: "Value", wrap: true, text: (l) => shown(l.value) },
     { buttons: (l) => (group ? buttons("", { offset: l.offset, origin: origin(l) }) : null) },
-  ], (l) => l.offset, "No dead letters.");
+  ], (l) => l.offset, filter ? "No letter on this page matches." : "No dead letters.");
   const next = h("a", { hidden: true }, "Next →");
-  const { notice, refresh, tick } = refreshing("/api/dead-letters", () => ({ topic, offset: query.get("offset") }), (page) => {
+  const { notice, refresh, tick } = refreshing("/api/dead-letters", () => ({ topic, filter, offset: query.get("offset") }), (page) => {
     group = page.group;
     forAll.hidden = !group;
     hint.hidden = Boolean(group);
     rows.draw(page.letters);
+    unread.hidden = !page.undecoded;
+    if (page.undecoded) say(unread, undecided(page.undecoded));
     next.hidden = !page.more;
-    next.href = `${address(topic)}?offset=${page.next}`;
+    next.href = `${address(topic)}?${new URLSearchParams({ offset: page.next, ...(filter && { filter }) })}`;
   });
-  return { element: h("div", {}, subheading("Dead letters", topic, forAll), notice, hint, rows.element, h("div", { class: "pager" }, next)), tick };
+  return { element: h("div", {}, subheading("Dead letters", topic, forAll), filterForm(address(topic), query), notice, unread, hint, rows.element, h("div", { class: "pager" }, next)), tick };
 }
 
 export default (topic, query) => (topic ? oneTopic(topic, query) : allTopics());

@@ -1,5 +1,6 @@
 // Collects what the cluster holds for one key or header, a response at a time.
 import { ask, count } from "./dom.js";
+import { undecided } from "./filter.js";
 
 const most = 1000; // matches from one topic
 const skew = 5000; // ms that the brokers' clocks may differ by
@@ -121,6 +122,7 @@ export class Lookup {
     return this.pages(what, route, [["topic", topic], ...this.filter, ...this.keyTopic, ...parameters, ...(route ? [] : [["form", "preview"]])], (page) => {
       take(page);
       if (page.keys_unknown) this.gaps.add(`Avro keys were not searched for: ${page.keys_unknown}`);
+      if (page.undecoded) this.gaps.add(undecided(page.undecoded));
       for (const d of page.damaged) this.gaps.add(`Offsets ${d.from} to ${d.to - 1} in partition ${d.partition} of ${what} cannot be read: ${d.why}`);
       for (const o of page.offline) this.gaps.add(`${o.topic}/${o.partition} was not searched: ${o.why}`);
       found += page.records.length;

@@ -4,6 +4,7 @@ import { h, say, keyed, ask, bytes, count, moment, utc } from "./dom.js";
 import { schemaName, textOf } from "./bytes.js";
 import { pretty } from "./json.js";
 import { heading } from "./live.js";
+import { filterExample, filterHelp, undecided } from "./filter.js";
 import { actionButton } from "./dialog.js";
 import { produce } from "./actions.js";
 
@@ -25,9 +26,10 @@ export function records(query) {
   const key = field("key", { placeholder: "any" }, "Key", "the whole key; * at its beginning or end stands for anything", "left");
   const header = field("header", { placeholder: "any" }, "Header", "NAME or NAME=VALUE; * at the beginning or end of the value stands for anything");
   const value = field("value", { placeholder: "any" }, "Value", "the whole value; * at its beginning or end stands for anything", "w4");
+  const filter = field("filter", { placeholder: filterExample }, "Filter", filterHelp, "wide");
   const form = h("form", { class: "panel search", onsubmit: (e) => (e.preventDefault(), go()) },
     topic.element, names, partition.element, h("label", { class: "w2" }, h("span", {}, "Show"), place), offset.element, time.element,
-    key.element, header.element, value.element, h("button", { type: "submit", class: "first w2" }, "Show"));
+    key.element, header.element, value.element, filter.element, h("button", { type: "submit", class: "first w2" }, "Show"));
 
   const error = h("p", { class: "notice bad", role: "alert", hidden: true });
   const damaged = h("ul", { class: "notice bad reasons", hidden: true });
@@ -45,7 +47,7 @@ export function records(query) {
   let page = null, asked = 0, at = 0, tail = false; // tail: what is shown are the newest
   let searched = ""; // the form that page is the result of
 
-  const chosen = () => ({ topic: topic.input.value.trim(), partition: partition.input.value, key: key.input.value, header: header.input.value, value: value.input.value });
+  const chosen = () => ({ topic: topic.input.value.trim(), partition: partition.input.value, key: key.input.value, header: header.input.value, value: value.input.value, filter: filter.input.value });
 
   function follow() { // the field that the choice of a place needs
     offset.element.hidden = place.value !== "offset";
@@ -103,7 +105,7 @@ export function records(query) {
     const problems = [
       ...answer.damaged.map((d) => `Offsets ${d.from} to ${d.to - 1} of partition ${d.partition} cannot be read: ${d.why}.`),
       ...(answer.offline ?? []).map((o) => `Partition ${o.partition} was not searched: ${o.why}.`),
-      ...(answer.undecoded ? [`Keys or values that could not be decoded were compared as bytes (${count(answer.undecoded.records)}): ${answer.undecoded.why}.`] : []),
+      ...(answer.undecoded ? [undecided(answer.undecoded)] : []),
     ];
     damaged.hidden = !problems.length;
     keyed(damaged, problems, (p) => p, (p) => h("li", {}, p));
@@ -112,7 +114,7 @@ export function records(query) {
     newer.disabled = answer.to >= answer.committed;
   }
 
-  const filtered = () => key.input.value || header.input.value || value.input.value;
+  const filtered = () => key.input.value || header.input.value || value.input.value || filter.input.value;
   const unfinished = () => Boolean(filtered() && page.stopped);
   const text = (a) => a.partition < 0 ? `${count(a.records.length)} shown, ${count(a.looked)} examined across all partitions` : `${filtered() ? `${count(a.records.length)} of ${count(a.looked)} examined, ` : ""}offsets ${a.from} to ${Math.max(a.to - 1, a.from)} of ${a.start} to ${Math.max(a.committed - 1, a.start)}`;
   function nothing(a) {
