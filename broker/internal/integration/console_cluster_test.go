@@ -62,8 +62,7 @@ func startTour(t *testing.T) *tour {
 func (v *tour) logIn(user string, n *consoleNode) {
 	v.open("http://" + user + ":password@" + n.http + "/")
 	v.await(`document.querySelector("nav [data-part=audit]")`)
-	v.eval(helpers+`front = () => document.querySelector("dialog[open]") ?? document.querySelector("main");
-		button = (label) => [...front().querySelectorAll("button")].find((b) => b.textContent === label && !b.disabled && b.checkVisibility());`, nil)
+	v.eval(helpers+dialogHelpers, nil)
 }
 
 // sees waits until the dialog, or else the page, matches a regular expression.
@@ -278,3 +277,7 @@ func (v *tour) postFromAnotherSite() {
 		v.t.Errorf("after the form, the partition ends at %d: %v", end.Offset, err)
 	}
 }
+
+// dialogHelpers find the open dialog or else the page, and a button on it.
+const dialogHelpers = `front = () => document.querySelector("dialog[open]") ?? document.querySelector("main");
+		button = (label) => [...front().querySelectorAll("button")].find((b) => b.textContent === label && !b.disabled && b.checkVisibility());`

@@ -38,7 +38,7 @@ func newAvroShop(t *testing.T, brokers int, settings ...wire.Setting) avroShop {
 		return client.Record{Topic: "shop", Key: []byte(key), Value: []byte(order + text(state) + largestLong + total)}
 	}
 
-	s, ctx := avroShop{newAPIUser(t, brokers, inproc.Settings("schema-registry="+server.URL)), registry}, t.Context()
+	s, ctx := avroShop{newAPIUser(t, brokers, inproc.Settings("schema-registry="+server.URL, "http-actions=local")), registry}, t.Context()
 	s.ok(s.admin.CreateTopic(ctx, client.TopicSpec{Name: "shop", Partitions: 1, Settings: settings}))
 	s.write(record(key+text("o-1"), "new "+markup+unseen))
 	s.write(client.Record{Topic: "shop", Key: []byte(key + text("o-2")), Value: []byte(registrytest.Frame(9))})

@@ -57,7 +57,7 @@ func TestFilterInTheConsole(t *testing.T) {
 	s.load()
 	v.open("http://" + s.nodes[0].http + "/")
 	v.await(`document.querySelector("nav [data-part=delays]")`)
-	v.eval(helpers+`front = () => document.querySelector("dialog") ?? document.querySelector("main")`, nil)
+	v.eval(helpers+dialogHelpers, nil)
 	search := func(page, condition, pattern string) {
 		t.Helper()
 		v.visit(page, "Filter")
@@ -67,7 +67,7 @@ func TestFilterInTheConsole(t *testing.T) {
 		v.sees(pattern)
 	}
 
-	search("records?topic=shop", "value.state=paid", `1 record could not be read.*schema 9.* 1 of 5 examined.*"paid"`)
+	search("records?topic=shop&partition=0&at=oldest", "value.state=paid", `1 record could not be read.*schema 9.* 1 of 5 examined.*"paid"`)
 	v.look("records-filter")
 	search("dead-letters/_dlq.pay", "value.state=paid", `Value shop/0@2 `)
 	v.click("Discard all that match")
