@@ -56,7 +56,7 @@ func (e *envelope) seal(to TopicPartition) Record {
 	shared := handlertopic.Envelope{
 		Record: wire.Record{Offset: e.Offset, Time: e.Time, Key: e.Key, Value: e.Value, Headers: e.Headers},
 		Topic:  e.Topic, Partition: e.Partition, Attempts: e.Attempt, Redrives: e.Redrives,
-		Reason: e.reason, Due: e.due, Diverted: e.diverted,
+		Reason: e.reason, Due: e.due, Diverted: e.diverted, Edited: e.Edited,
 	}
 	r, sealed := e.recordFor(to), shared.Seal()
 	r.Key, r.Value, r.Headers = sealed.Key, sealed.Value, sealed.Headers
@@ -71,6 +71,6 @@ func openEnvelope(d Delivery) (envelope, bool) {
 	}
 	return envelope{reason: e.Reason, due: e.Due, diverted: e.Diverted, Delivery: Delivery{
 		Topic: e.Topic, Partition: e.Partition, Offset: e.Offset, Time: e.Time,
-		Key: e.Key, Value: e.Value, Headers: e.Headers, Attempt: e.Attempts, Redrives: e.Redrives,
+		Key: e.Key, Value: e.Value, Headers: e.Headers, Attempt: e.Attempts, Redrives: e.Redrives, Edited: e.Edited,
 	}}, true
 }

@@ -27,8 +27,9 @@ type Delivery struct {
 	Key, Value []byte
 	Headers    []wire.Header
 
-	Attempt  int // from 1
-	Redrives int // how often it came back from the dead-letter topic
+	Attempt  int  // from 1
+	Redrives int  // how often it came back from the dead-letter topic
+	Edited   bool // a redrive has corrected Value; see RedriveOptions.Edit
 }
 
 // A RetryMode says where a failed record waits.

@@ -69,6 +69,8 @@ func (d *dispatcher) collectOffsets() (partitions []*handledPartition, offsets [
 		if p.inCommit || p.uncommitted() {
 			p.inCommit, p.source.committed, p.retry.committed = true, p.source.passed.Offset, p.retry.passed.Offset
 			partitions, offsets = append(partitions, p), append(offsets, p.source.passed, p.retry.passed)
+		} else {
+			d.maybeTrim(p)
 		}
 	}
 	return partitions, offsets
@@ -96,18 +98,20 @@ func (d *dispatcher) committed(partitions []*handledPartition, jobs []*job) {
 	}
 }
 
-// maybeTrim frees consumed retry records. A failure only costs disk space until
-// the next time.
+// maybeTrim deletes the retries that are committed. Their topic has no retention, so each round of
+// commits comes here, also for an idle partition, until a trim has succeeded.
 func (d *dispatcher) maybeTrim(p *handledPartition) {
 	before := p.retry.committed
-	if before == p.trimmed || d.c.now() < p.trimAfter && !p.draining {
+	if before <= p.trimmed || d.c.now() < p.trimAfter && !p.draining {
 		return
 	}
 	p.trimmed, p.trimAfter = before, d.c.now()+trimInterval
 	d.tasks.Go(func() {
 		ctx, cancel := context.WithTimeout(d.c.ctx, 2*time.Second)
 		defer cancel()
-		d.c.Trim(ctx, p.retry.Topic, p.retry.Partition, before)
+		if _, err := d.c.Trim(ctx, p.retry.Topic, p.retry.Partition, before); err != nil && !errors.Is(err, wire.CodeDenied) {
+			d.post(func() { p.trimmed = 0 })
+		}
 	})
 }
 

@@ -33,6 +33,9 @@ func recordEnv(d client.Delivery) []string {
 		"TERALOG_RECORD_KEY=" + string(d.Key),
 		"TERALOG_RECORD_KEY_HEX=" + keyHex,
 	}
+	if d.Edited {
+		env = append(env, "TERALOG_RECORD_EDITED=1")
+	}
 	if all := recordjson.AppendHeaders(nil, d.Headers); len(all) <= maxEnvBytes {
 		env = append(env, "TERALOG_RECORD_HEADERS="+string(all))
 	}

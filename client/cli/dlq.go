@@ -7,14 +7,11 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/internal/schema/recordjson"
-	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -82,8 +79,8 @@ func deadLetterQueues(ctx context.Context, c *client.Client) ([]*deadLetterCount
 
 const dlqPeekHelp = `Usage: teralog dlq peek GROUP [flags]
 
-Prints the group's dead letters and leaves them in place. Topic, partition, offset
-and time are those of the original record.
+Prints the group's dead letters, oldest first, and leaves them in place. Topic,
+partition, offset and time are those of the original record.
 ` + filterHelp
 
 func dlqPeek(ctx context.Context, args []string, _ io.Reader, out, notes io.Writer) error {
@@ -146,124 +143,17 @@ func appendDeadLetter(dst []byte, l *client.DeadLetter, format recordFormat) []b
 		return format.appendRecord(dst, &m)
 	case "text":
 		dst = format.appendRecord(append(dst, l.Topic+"/"...), &m)
-		return fmt.Appendf(dst[:len(dst)-len("\n")], "\tattempts=%d redrives=%d reason=%s\n", l.Attempt, l.Redrives, printable(l.Reason))
+		dst = fmt.Appendf(dst[:len(dst)-len("\n")], "\tattempts=%d redrives=%d ", l.Attempt, l.Redrives)
+		if l.Edited {
+			dst = append(dst, "edited=true "...)
+		}
+		return fmt.Appendf(dst, "reason=%s\n", printable(l.Reason))
 	}
 	dst = format.appendRecord(dst, &m)
-	dst = fmt.Appendf(dst[:len(dst)-len("}\n")], `,"attempts":%d,"redrives":%d,"reason":`, l.Attempt, l.Redrives)
+	dst = fmt.Appendf(dst[:len(dst)-len("}\n")], `,"attempts":%d,"redrives":%d,`, l.Attempt, l.Redrives)
+	if l.Edited {
+		dst = append(dst, `"edited":true,`...)
+	}
+	dst = append(dst, `"reason":`...)
 	return append(recordjson.AppendBytes(dst, []byte(l.Reason)), "}\n"...)
-}
-
-const dlqRedriveHelp = `Usage: teralog dlq redrive GROUP [flags]
-
-Hands dead letters back to the group's handlers (consume --exec or Client.Handle).
-No other group sees them. After an interrupt, run it again to continue. A letter
-that fails again becomes a dead letter again, and is not redriven twice in one run.
-` + filterHelp + `
-  teralog dlq redrive billing --filter reason~timeout --rate 100/s --yes
-`
-
-func dlqRedrive(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	f := newFlags(dlqRedriveHelp, out)
-	var o client.RedriveOptions
-	f.Func("rate", "the most letters per time, such as 100, 100/s or 30/m", func(s string) (err error) {
-		o.Rate, err = parseLetterRate(s)
-		return err
-	})
-	f.IntVar(&o.MaxRedrives, "max-redrives", 3, "skip letters that were already redriven this often")
-	return moveDeadLetters(ctx, f, args, in, notes, &o, "redrive", "redriven")
-}
-
-func dlqDiscard(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
-	f := newFlags("Usage: teralog dlq discard GROUP [flags]\n\nDeletes dead letters for good.\n"+filterHelp, out)
-	return moveDeadLetters(ctx, f, args, in, notes, &client.RedriveOptions{Discard: true}, "discard", "discarded")
-}
-
-func moveDeadLetters(ctx context.Context, f *flags, args []string, in io.Reader, notes io.Writer, o *client.RedriveOptions, verb, done string) error {
-	selector := newRecordSelector(f, recordfilter.Letter)
-	f.notes.w = notes
-	f.BoolVar(&o.DryRun, "dry-run", false, "count the letters and change nothing")
-	yes := f.Bool("yes", false, "do not ask for confirmation")
-	f.Alias("yes", "y")
-	var purge purgeFlags
-	if o.Discard {
-		purge.register(f)
-	}
-	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) error {
-		defer selector.close()
-		if err := cmp.Or(purge.check(), selector.open(ctx, f)); err != nil {
-			return err
-		}
-		if !o.Discard && o.MaxRedrives < 1 {
-			return usageError("--max-redrives must be at least 1")
-		}
-		before, end := wire.Offset(math.MaxInt64), wire.Offset(0) // end follows the letters that the filter has seen
-		run := func(o client.RedriveOptions) (r client.RedriveResult, err error) {
-			ctx, stop := context.WithCancel(ctx)
-			defer stop()
-			var unavailable error
-			o.Filter = func(l *client.DeadLetter) bool {
-				if l.Position >= before || unavailable != nil {
-					return false
-				}
-				end = max(end, l.Position+1)
-				selected, err := selector.SelectsAt(l.Position, recordOfLetter(l))
-				if unavailable = registryError(err); unavailable != nil {
-					stop()
-				}
-				return selected
-			}
-			err = giveUpAfter(ctx, f.requestTimeout, c.LastError, func(ctx context.Context) (err error) {
-				r, err = c.Redrive(ctx, args[0], o)
-				return err
-			})
-			return r, cmp.Or(unavailable, err)
-		}
-		if !*yes && !o.DryRun {
-			preview := *o
-			preview.DryRun = true
-			r, err := run(preview)
-			if err != nil {
-				return err
-			}
-			action := fmt.Sprintf("%s %d dead letters of group %s, and leave %d", verb, r.Moved, printable(args[0]), r.Held+r.Unmatched)
-			if err := confirm(ctx, in, notes, false, action, args[0]); err != nil {
-				return err
-			}
-			before = end // letters that arrive meanwhile were not confirmed
-		}
-		r, err := run(*o)
-		if err != nil {
-			if r.Moved > 0 {
-				fmt.Fprintf(notes, "%d %s so far; run the command again to continue\n", r.Moved, done)
-			}
-			return err
-		}
-		if !o.DryRun {
-			// A group that never ran a handler has no such topic.
-			if err := purge.run(ctx, c, notes, wire.DeadLetterTopic(args[0]), 0); err != nil && wire.CodeOf(err) != wire.CodeUnknownTopic {
-				return err
-			}
-		}
-		text := fmt.Sprintf("%d %s, %d left", r.Moved, done, r.Held+r.Unmatched)
-		if o.DryRun {
-			text = fmt.Sprintf("dry run: %d would be %s, %d left", r.Moved, done, r.Held+r.Unmatched)
-		}
-		if r.Held > 0 {
-			text += fmt.Sprintf("; %d held back at --max-redrives %d, for lack of an origin, or because their topic is gone", r.Held, o.MaxRedrives)
-		}
-		return selector.result(f.report(map[string]any{"group": args[0], "dry_run": o.DryRun, done: r.Moved, "held": r.Held, "unmatched": r.Unmatched}, "%s", text))
-	})
-}
-
-func parseLetterRate(s string) (perSecond float64, err error) {
-	count, unit, _ := strings.Cut(s, "/")
-	n, err := strconv.ParseFloat(strings.TrimSpace(count), 64)
-	per := time.Second
-	if err == nil && unit != "" {
-		per, err = units.ParseDuration("1 " + strings.TrimSpace(unit))
-	}
-	if err != nil || !(n > 0) {
-		return 0, fmt.Errorf("%q is not a positive rate; write it like 100, 100/s or 30/m", s)
-	}
-	return n / per.Seconds(), nil
 }

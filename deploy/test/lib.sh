@@ -10,11 +10,11 @@ export no_proxy='*' NO_PROXY='*'
 finish() {
 	local status=$?
 	((status == 0)) || tail -n 15 "$work"/*.log || true
-	exec 2>/dev/null # the shell would report each killed job
+	exec 3>&2 2>/dev/null # the shell would report each killed job
 	jobs -p | xargs -r kill "-${stop_signal:-KILL}" || true
 	wait
 	${unmount:-:} # a mount point cannot be removed
-	rm -rf --one-file-system "$work"
+	rm -rf --one-file-system "$work" || { sleep 5 && rm -rf --one-file-system "$work" 2>&3; } # a job's children may still be writing
 }
 trap finish EXIT
 

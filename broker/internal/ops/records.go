@@ -139,6 +139,11 @@ func reportLetters(s *Services, who *admission.Caller, req *wire.ManageRequest, 
 	}
 	record := wire.AuditRecord{Action: req.Action, ResourceType: groupID.String(), Resource: report.Group,
 		Detail: fmt.Sprintf("letters among offsets %d to %d", report.From, report.End-1)}
+	if report.Edits && report.Ended {
+		record.Detail += fmt.Sprintf("; %d edited", report.Edited)
+	} else if report.Edits {
+		record.Detail += "; to be edited"
+	}
 	done := func(err error) { reply(manageapi.Response(struct{}{}), err) }
 	if !report.Ended {
 		trail(s).RecordIntent(who, record, done)

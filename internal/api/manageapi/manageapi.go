@@ -58,13 +58,15 @@ func Decode(body string, v any) error {
 // A LettersReport tells the audit trail that a client begins a redrive or a discard, or has ended it.
 type LettersReport struct {
 	Group string      `json:"group"`
-	From  wire.Offset `json:"from"` // in the dead-letter topic
-	End   wire.Offset `json:"end"`  // exclusive
+	From  wire.Offset `json:"from"`            // in the dead-letter topic
+	End   wire.Offset `json:"end"`             // exclusive
+	Edits bool        `json:"edits,omitempty"` // the redrive may change values
 
-	Ended bool      `json:"ended"`
-	Moved int64     `json:"moved"`
-	Code  wire.Code `json:"code"`
-	Error string    `json:"error"` // empty after a success
+	Ended  bool      `json:"ended"`
+	Moved  int64     `json:"moved"`
+	Edited int64     `json:"edited,omitempty"` // of those
+	Code   wire.Code `json:"code"`
+	Error  string    `json:"error"` // empty after a success
 }
 
 // A MeasureRequest asks for the activity during the next window. Zero values are defaults.

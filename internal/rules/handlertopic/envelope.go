@@ -30,6 +30,8 @@ const (
 	flagPacked   // the record's headers were at their limit and now precede its value
 	flagDeflated // with flagPacked: the key precedes them, and the whole is compressed
 	flagBatched  // the value is a zstd batch of the record; flagPacked keeps older clients from opening it
+	flagFirst    // firstHeader precedes the envelope's headers
+	flagEdited
 )
 
 // An Envelope is a record with its history.
@@ -42,6 +44,9 @@ type Envelope struct {
 	Reason      string
 	Due         int64 // no attempt before this, in milliseconds since the Unix epoch
 	Diverted    bool  // later records of its key wait for it
+	Edited      bool  // its value was corrected in a redrive
+
+	first []byte // the value of firstHeader, or nil
 }
 
 // HeaderBytes returns the total length of the keys and values.
@@ -57,6 +62,9 @@ func (e *Envelope) Seal() wire.Record {
 	r, flags := e.Record, 0
 	if e.Diverted {
 		flags = flagDiverted
+	}
+	if e.Edited {
+		flags |= flagEdited
 	}
 	r.Headers = slices.Concat(e.Headers, e.history(flags))
 	if len(r.Headers) > wire.MaxHeaders || HeaderBytes(r.Headers) > wire.MaxHeaderBytes {
@@ -125,11 +133,28 @@ func inflate(value []byte) (key, packed []byte, ok bool) {
 }
 
 func (e *Envelope) history(flags int) []wire.Header {
-	headers := make([]wire.Header, len(envelopeHeaders))
+	headers := make([]wire.Header, 0, len(envelopeHeaders)+1)
+	if e.first != nil {
+		headers, flags = append(headers, wire.Header{Key: []byte(firstHeader), Value: e.first}), flags|flagFirst
+	}
 	for i, v := range []any{e.Topic, e.Partition, e.Offset, e.Time, e.Attempts, e.Redrives, e.Reason, e.Due, flags} {
-		headers[i] = wire.Header{Key: []byte(envelopeHeaders[i]), Value: fmt.Append([]byte{}, v)}
+		headers = append(headers, wire.Header{Key: []byte(envelopeHeaders[i]), Value: fmt.Append([]byte{}, v)})
 	}
 	return headers
+}
+
+// splitHeaders returns a record's own headers, the value of firstHeader or nil, and the envelope's headers. Those are nil if it has none.
+func splitHeaders(headers []wire.Header) (own []wire.Header, first []byte, history []wire.Header) {
+	n := max(len(headers)-len(envelopeHeaders), 0)
+	if history = headers[n:]; !slices.EqualFunc(history, envelopeHeaders[:], func(h wire.Header, name string) bool { return string(h.Key) == name }) {
+		return headers, nil, nil
+	}
+	flags, _ := strconv.ParseInt(string(history[len(history)-1].Value), 10, 8) // Open refuses other text
+	if flags&flagFirst != 0 && n > 0 && string(headers[n-1].Key) == firstHeader {
+		n--
+		first = headers[n].Value
+	}
+	return headers[:n:n], first, history
 }
 
 // Origin returns the topic to which a record of a topic was first written.
@@ -146,9 +171,8 @@ func Origin(topic string, headers []wire.Header) string {
 
 // Open undoes Seal, or returns false for any other record. The result may alias r.
 func Open(r wire.Record) (e Envelope, ok bool) {
-	own := max(len(r.Headers)-len(envelopeHeaders), 0)
-	history := r.Headers[own:]
-	if !slices.EqualFunc(history, envelopeHeaders[:], func(h wire.Header, name string) bool { return string(h.Key) == name }) {
+	own, first, history := splitHeaders(r.Headers)
+	if history == nil {
 		return e, false
 	}
 	ok = true
@@ -159,9 +183,9 @@ func Open(r wire.Record) (e Envelope, ok bool) {
 	}
 	flags := number(8, 8)
 	e = Envelope{
-		Record: wire.Record{Offset: wire.Offset(number(2, 64)), Time: number(3, 64), Key: r.Key, Value: r.Value, Headers: r.Headers[:own:own]},
+		Record: wire.Record{Offset: wire.Offset(number(2, 64)), Time: number(3, 64), Key: r.Key, Value: r.Value, Headers: own},
 		Topic:  string(history[0].Value), Partition: int32(number(1, 32)), Attempts: int(number(4, 32)), Redrives: int(number(5, 32)),
-		Reason: string(history[6].Value), Due: number(7, 64),
+		Reason: string(history[6].Value), Due: number(7, 64), Edited: flags&flagEdited != 0, first: first,
 	}
 	if ok && flags&flagDeflated != 0 {
 		e.Key, e.Value, ok = inflate(r.Value)

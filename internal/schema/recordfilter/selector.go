@@ -15,7 +15,7 @@ type Selector struct {
 	Reader
 	Undecided Undecided
 
-	seen wire.Offset // follows the highest position of SelectsAt
+	counted map[wire.Offset]bool // the positions of SelectsAt that are in Undecided
 }
 
 // Undecided counts the records whose own bytes kept a condition or a column from being evaluated.
@@ -37,12 +37,16 @@ func (s *Selector) Selects(r *Record) (bool, error) {
 
 // SelectsAt is Selects for a pass over a log that may begin again. It counts the record at a position once.
 func (s *Selector) SelectsAt(position wire.Offset, r *Record) (bool, error) {
-	counted := s.Undecided
+	before := s.Undecided
 	selected, err := s.Selects(r)
-	if position < s.seen {
-		s.Undecided = counted
+	if s.counted[position] {
+		s.Undecided = before
+	} else if s.Undecided != before {
+		if s.counted == nil {
+			s.counted = map[wire.Offset]bool{}
+		}
+		s.counted[position] = true
 	}
-	s.seen = max(s.seen, position+1)
 	return selected, err
 }
 

@@ -55,18 +55,15 @@ func (p movePart) addTo(builder *wire.Builder, topic string, now int64) error {
 	})
 }
 
-// waitingHeader names the key that waits behind a notice, in noticeFormat: the topic, partition, offset and hash.
-const (
-	waitingHeader = "teralog.waiting"
-	noticeFormat  = "%s %d %d %x"
-)
+// noticeFormat is how handlertopic.WaitingHeader names the key that waits behind a notice: the topic, partition, offset and hash.
+const noticeFormat = "%s %d %d %x"
 
 // notice stands in for a record that compaction, retention or a trim has deleted. It has no envelope,
 // so a redrive holds it back.
 func (p movePart) notice(l queue.Letter, topic string, now int64) wire.Record {
 	r, partition := wire.Record{Time: now}, p.stream.id.Partition
 	if l.Key != 0 {
-		r.Headers = []wire.Header{{Key: []byte(waitingHeader), Value: fmt.Appendf(nil, noticeFormat, topic, partition, l.Offset, l.Key)}}
+		r.Headers = []wire.Header{{Key: []byte(handlertopic.WaitingHeader), Value: fmt.Appendf(nil, noticeFormat, topic, partition, l.Offset, l.Key)}}
 	}
 	if p.stream.isRedriven() {
 		topic = "the retries of " + topic
@@ -102,7 +99,7 @@ func findLetters(batches []*queue.Batch) (found []foundLetter, _ error) {
 	visit := func(r *wire.Record) error {
 		if e, ok := handlertopic.Open(*r); ok {
 			found = append(found, foundLetter{r.Offset, e.Offset, e.Topic, e.Partition, queue.Hash(e.Key)})
-		} else if len(r.Headers) == 1 && string(r.Headers[0].Key) == waitingHeader {
+		} else if len(r.Headers) == 1 && string(r.Headers[0].Key) == handlertopic.WaitingHeader {
 			l := foundLetter{at: r.Offset}
 			if _, err := fmt.Sscanf(string(r.Headers[0].Value), noticeFormat, &l.topic, &l.partition, &l.origin, &l.key); err == nil {
 				found = append(found, l)

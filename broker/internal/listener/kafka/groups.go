@@ -141,7 +141,8 @@ func (h *groupHandler) listGroups(req *protocol.ListGroupsRequest) *protocol.Lis
 	wantState, wantType := wordFilter(req.States), wordFilter(req.Types)
 	for _, g := range groups {
 		listed := protocol.ListedGroup{Group: g.Name, ProtocolType: protocolType(&g), State: groupState(&g), Type: groupType(&g)}
-		if wantState(listed.State) && wantType(listed.Type) {
+		isRedrive := wire.IsDeadLetterTopic(g.Name) // its offset would look like a consumer's lag
+		if !isRedrive && wantState(listed.State) && wantType(listed.Type) {
 			resp.Groups = append(resp.Groups, listed)
 		}
 	}
