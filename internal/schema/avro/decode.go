@@ -142,11 +142,13 @@ func (d *decoder) value(s *Schema, depth int) {
 			d.out = recordjson.AppendString(d.out, []byte(s.symbols[i]))
 		}
 	case "union":
-		if i, ok := d.index(s, len(s.branches)); ok {
-			d.value(s.branches[i], depth)
-		}
+		d.union(s, depth)
 	case "record":
-		d.record(s, depth+1)
+		if s.logical == variableScaleDecimal {
+			d.variableScaleDecimal()
+		} else {
+			d.record(s, depth+1)
+		}
 	case "array":
 		d.blocks("[", "]", func() { d.member(s.element, depth+1) })
 	case "map":

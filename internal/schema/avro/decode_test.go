@@ -108,6 +108,42 @@ func TestAppendJSON(t *testing.T) {
 	f(logical("long", "local-timestamp-micros"), long(1), `"1970-01-01T00:00:00.000001"`)
 	f(logical("long", "local-timestamp-nanos"), long(1), `"1970-01-01T00:00:00.000000001"`)
 
+	// A union names its branches if two of them would look alike.
+	events := `["null",` + record("shop.Placed", `"int"`) + "," + record("shop.Cancelled", `"int"`) + "]"
+	f(events, "\x00", `null`)
+	f(events, "\x02\x02", `{"Placed":{"a":1}}`)
+	f(events, "\x04\x02", `{"Cancelled":{"a":1}}`)
+	f("["+record("v1.Placed")+","+record("v2.Placed")+"]", "\x02", `{"v2.Placed":{}}`)
+	f(`["int","long"]`, "\x02\x02", `{"long":1}`)
+	f(`["string",`+suit+"]", "\x02\x02", `{"Suit":"HEARTS"}`)
+	f(`["string",`+logical("int", "date")+"]", "\x02\x00", `{"int":"1970-01-01"}`)
+	f(`["string","bytes",`+longMap+"]", "\x04\x00", `{"map":{}}`)
+	f(`["null","string","long",`+longMap+"]", "\x04\x02", `1`)
+
+	// Kafka Connect and Debezium.
+	connect := func(kind, name string) string { return fmt.Sprintf(`{"type":%q,"connect.name":%q}`, kind, name) }
+	f(connect("int", "io.debezium.time.Date"), long(20484), `"2026-01-31"`)
+	f(connect("int", "io.debezium.time.Time"), long(1), `"00:00:00.001"`)
+	f(connect("long", "io.debezium.time.MicroTime"), long(1), `"00:00:00.000001"`)
+	f(connect("long", "io.debezium.time.NanoTime"), long(1), `"00:00:00.000000001"`)
+	f(connect("long", "io.debezium.time.Timestamp"), long(1529476623000), `"2018-06-20T06:37:03.000"`)
+	f(connect("long", "io.debezium.time.MicroTimestamp"), long(1529507596945104), `"2018-06-20T15:13:16.945104"`)
+	f(connect("long", "io.debezium.time.NanoTimestamp"), long(1), `"1970-01-01T00:00:00.000000001"`)
+	f(connect("long", "io.debezium.time.MicroDuration"), long(-90_000_001), `"-90.000001s"`)
+	f(connect("long", "io.debezium.time.NanoDuration"), long(math.MinInt64), `"-9223372036.854775808s"`)
+	f(connect("int", "org.apache.kafka.connect.data.Date"), long(0), `"1970-01-01"`)
+	f(connect("int", "org.apache.kafka.connect.data.Time"), long(1), `"00:00:00.001"`)
+	f(connect("long", "org.apache.kafka.connect.data.Timestamp"), long(1), `"1970-01-01T00:00:00.001Z"`)
+	f(connect("long", "io.debezium.time.Date"), long(1), `1`)
+	f(connect("bytes", "org.apache.kafka.connect.data.Decimal"), str("a"), `"YQ=="`)
+	f(`{"type":"bytes","connect.name":"org.apache.kafka.connect.data.Decimal","connect.parameters":{"scale":"-2"},
+		"logicalType":"decimal","precision":5,"scale":-2}`, str("\x07"), `"700"`)
+	variable := `{"type":"record","name":"VariableScaleDecimal","namespace":"io.debezium.data",
+		"fields":[{"name":"scale","type":"int"},{"name":"value","type":"bytes"}]}`
+	f(record("R", variable, `["null","io.debezium.data.VariableScaleDecimal"]`),
+		long(2)+str("\x04\xce")+"\x02"+long(0)+str("\xff"), `{"a":"12.30","b":"-1"}`)
+	f(record(variableScaleDecimal, `"int"`), "\x02", `{"a":1}`)
+
 	// Dates and times that are out of range.
 	f(logical("int", "date"), long(-719163), `-719163`)
 	f(logical("int", "time-millis"), long(86400000), `86400000`)

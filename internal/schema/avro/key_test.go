@@ -29,7 +29,7 @@ func TestAppendKey(t *testing.T) {
 	f(`"long"`, "9223372036854775808", refused)
 	f(`"long"`, "+1", refused)
 	f(`"long"`, "", refused)
-	f(logical("int", "date"), "20484", long(20484))
+	f(logical("int", "date"), "20484", refused)
 	f(`"float"`, "0.1", float(0.1))
 	f(`"float"`, "1e39", refused)
 	f(`"float"`, "NaN", "\x00\x00\xc0\x7f")
@@ -38,9 +38,20 @@ func TestAppendKey(t *testing.T) {
 	f(`"double"`, "inf", refused)
 	f(suit, "HEARTS", "\x02")
 	f(suit, "CLUBS", refused)
-	f(`["null","int","string"]`, "7", "\x02\x0e")
-	f(`["null","int","string"]`, "007", "\x04\x06007")
+	f(`["null","int"]`, "7", "\x02\x0e")
+	f(`["null","int","string"]`, "7", refused) // two branches show this text
 	f(`["null","int"]`, "null", refused)
 	f(`"bytes"`, "a", refused)
 	f(record("R", `"string"`), "a", refused)
+
+	pair := record("R", `"long"`, `["string","null"]`)
+	f(pair, `{"a":9007199254740993,"b":"\u00e9"}`, long(9007199254740993)+"\x00"+str("é"))
+	f(pair, `{ "b": null, "a": 1 }`, "\x02\x02")
+	f(pair, `{"a":1,"b":"null"}`, "\x02\x00"+str("null"))
+	f(pair, `{"a":null,"b":null}`, refused)
+	f(pair, `{"a":"1","b":null}`, refused)
+	f(pair, `{"a":1,"b":1}`, refused)
+	f(pair, `{"a":1}`, refused)
+	f(pair, `{"a":1,"c":null}`, refused)
+	f(record("R", array(`"int"`)), `{"a":[]}`, refused) // the writer chooses the blocks
 }

@@ -23,6 +23,7 @@ var timeTypes = map[string]struct {
 	"date":                   {"int", 24 * time.Hour, `"2006-01-02"`},
 	"time-millis":            {"int", time.Millisecond, `"15:04:05.000"`},
 	"time-micros":            {"long", time.Microsecond, `"15:04:05.000000"`},
+	"time-nanos":             {"long", time.Nanosecond, `"15:04:05.000000000"`}, // only Debezium has it
 	"timestamp-millis":       {"long", time.Millisecond, `"2006-01-02T15:04:05.000Z"`},
 	"timestamp-micros":       {"long", time.Microsecond, `"2006-01-02T15:04:05.000000Z"`},
 	"timestamp-nanos":        {"long", time.Nanosecond, `"2006-01-02T15:04:05.000000000Z"`},
@@ -59,8 +60,14 @@ func (s *Schema) setLogical(o map[string]any) error {
 	return nil
 }
 
-// appendInteger appends v as a date or time if it is a valid one, else as a number.
+// appendInteger appends v as a date, time or duration if it is a valid one, else as a number.
 func appendInteger(dst []byte, v int64, logical string) []byte {
+	if logical == "" {
+		return strconv.AppendInt(dst, v, 10)
+	}
+	if places, ok := durationPlaces[logical]; ok {
+		return appendSeconds(dst, v, places)
+	}
 	if tt, ok := timeTypes[logical]; ok {
 		var t time.Time
 		if perSecond := int64(time.Second / tt.unit); perSecond > 0 {

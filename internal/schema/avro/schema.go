@@ -3,6 +3,7 @@ package avro
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"math"
@@ -17,9 +18,19 @@ const (
 	maxEmptyValues   = 100_000  // values that take no bytes, per call of AppendJSON
 	maxDecimalDigits = 1000     // printing a big.Int takes quadratic time
 	maxNameBytes     = 1000     // every name in a namespace copies that namespace
+	maxTokens        = 500_000  // in the JSON of one schema, which is first read into maps
+	maxParsedBytes   = 8 << 20  // of a schema with its references
+
+	// Estimates of memory, without names.
+	typeBytes   = 208
+	memberBytes = 96 // a field, symbol or branch, in a slice that has grown by doubling
 )
 
-var errDepth = fmt.Errorf("nesting exceeds the limit of %d levels", maxDepth)
+var (
+	errDepth  = fmt.Errorf("nesting exceeds the limit of %d levels", maxDepth)
+	errTokens = fmt.Errorf("the schema exceeds the limit of %d JSON tokens", maxTokens)
+	errMemory = fmt.Errorf("the parsed schema exceeds the limit of %d MiB", maxParsedBytes>>20)
+)
 
 // A Schema is a parsed Avro type. It is immutable and safe for concurrent use.
 type Schema struct {
@@ -31,7 +42,9 @@ type Schema struct {
 	fields   []field   // of a record
 	symbols  []string  // of an enum
 	branches []*Schema // of a union
+	tags     []string  // of a union that names its branches: for each but null, a JSON name with the colon
 	element  *Schema   // of an array or map
+	memory   int       // in the result of Parse
 }
 
 type field struct {
@@ -51,8 +64,16 @@ func Parse(text string, references ...string) (*Schema, error) {
 			return nil, fmt.Errorf("referenced schema %d: %w", i+1, err)
 		}
 	}
-	return p.parseText(text)
+	s, err := p.parseText(text)
+	if err != nil {
+		return nil, err
+	}
+	s.memory = p.memory
+	return s, nil
 }
+
+// Memory estimates the bytes that s keeps alive.
+func (s *Schema) Memory() int { return s.memory }
 
 // Name returns the full name of a named type, and otherwise the name of the
 // type, such as "string", "array" or "union".
@@ -63,9 +84,33 @@ func (s *Schema) Name() string {
 type parser struct {
 	named   map[string]*Schema // by full name, from all texts so far
 	defined map[string]bool    // full names from the current text
+	memory  int                // the estimate for all texts so far
+}
+
+// charge adds n bytes to the estimate of memory.
+func (p *parser) charge(n int) error {
+	p.memory += n
+	if p.memory > maxParsedBytes {
+		return errMemory
+	}
+	return nil
+}
+
+// checkTokens leaves errors of syntax to the caller.
+func checkTokens(text string) error {
+	d := jsontext.NewDecoder(strings.NewReader(text), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for range maxTokens + 1 {
+		if _, err := d.ReadToken(); err != nil {
+			return nil
+		}
+	}
+	return errTokens
 }
 
 func (p *parser) parseText(text string) (*Schema, error) {
+	if err := checkTokens(text); err != nil {
+		return nil, err
+	}
 	var v any
 	if err := json.Unmarshal([]byte(text), &v); err != nil {
 		return nil, fmt.Errorf("the schema is not valid JSON: %w", err)
@@ -77,6 +122,9 @@ func (p *parser) parseText(text string) (*Schema, error) {
 func (p *parser) parse(v any, namespace string, depth int) (*Schema, error) {
 	if depth > maxDepth {
 		return nil, errDepth
+	}
+	if err := p.charge(typeBytes); err != nil {
+		return nil, err
 	}
 	switch v := v.(type) {
 	case string:
@@ -93,8 +141,12 @@ func (p *parser) parse(v any, namespace string, depth int) (*Schema, error) {
 			if branch.kind == "union" {
 				return nil, errors.New("a union directly contains another union")
 			}
+			if err := p.charge(memberBytes + len(branch.name)); err != nil {
+				return nil, err
+			}
 			s.branches = append(s.branches, branch)
 		}
+		s.tags = tags(s.branches)
 		return s, nil
 	}
 	return nil, errors.New("a type is missing, or is not a name, an object or a union")
@@ -138,6 +190,9 @@ func (p *parser) parseObject(o map[string]any, namespace string, depth int) (s *
 	if err != nil {
 		return nil, err
 	}
+	if s.logical == "" {
+		s.setConnectType(o)
+	}
 	return s, nil
 }
 
@@ -158,6 +213,9 @@ func (p *parser) define(s *Schema, o map[string]any, namespace string, depth int
 		return fmt.Errorf("type %q is defined twice", s.name)
 	}
 	p.named[s.name], p.defined[s.name] = s, true
+	if err := p.charge(len(s.name)); err != nil {
+		return err
+	}
 
 	switch s.kind {
 	case "fixed":
@@ -169,6 +227,9 @@ func (p *parser) define(s *Schema, o map[string]any, namespace string, depth int
 		for i := 0; ok && i < len(symbols); i++ {
 			var symbol string
 			symbol, ok = symbols[i].(string)
+			if err := p.charge(memberBytes + len(symbol)); err != nil {
+				return err
+			}
 			s.symbols = append(s.symbols, symbol)
 		}
 		if !ok {
@@ -199,6 +260,9 @@ func (p *parser) parseFields(s *Schema, v any, namespace string, depth int) erro
 			return inField(s, name, err)
 		}
 		key := string(recordjson.AppendString(nil, []byte(name))) + ":"
+		if err := p.charge(memberBytes + len(name) + len(key)); err != nil {
+			return err
+		}
 		s.fields = append(s.fields, field{name, key, schema})
 	}
 	return nil

@@ -1,6 +1,7 @@
 package avro
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -68,7 +69,7 @@ func TestNamespacesAndReferences(t *testing.T) {
 	f(record("n.R", x, null, `"E"`, `".E"`), "\x00\x00\x00\x00", `{"a":"X","b":"Y","c":"X","d":"Y"}`)
 	f(record("n.R", record("m.S"), x, `"n.E"`), "\x00\x00", `{"a":{},"b":"X","c":"X"}`) // m ends with S
 	f(`"E"`, "\x00", `"X"`, x, x)
-	f(`["A","B"]`, "\x02\x00", `{"a":"X"}`, record("A", x), record("B", x))
+	f(`["A","B"]`, "\x02\x00", `{"B":{"a":"X"}}`, record("A", x), record("B", x))
 	f(record("R", `"A"`, `"E"`), "\x00\x00", `{"a":{"a":"X"},"b":"Y"}`, x, record("A", `"E"`), y)
 }
 
@@ -98,4 +99,20 @@ func TestParseErrors(t *testing.T) {
 	f(strings.Repeat(`{"type":`, 200)+`"int"`+strings.Repeat("}", 200), "limit of 100 levels")
 	f(record(strings.Repeat("n", 1001)), "limit of 1000 bytes")
 	f(decimal(1001, 0), "limit of 1000 digits")
+}
+
+func TestParsedSizeIsBounded(t *testing.T) {
+	f := func(want error, text string, references ...string) {
+		t.Helper()
+		if _, err := Parse(text, references...); !errors.Is(err, want) {
+			t.Errorf("%.60s: got %v, want %v", text, err, want)
+		}
+	}
+	union := func(branches int) string { return "[" + strings.Repeat(`"int",`, branches) + `"int"]` }
+
+	f(nil, union(20_000))
+	f(errMemory, union(40_000))
+	f(errMemory, union(20_000), union(20_000))
+	f(errMemory, `{"type":"enum","name":"E","symbols":[`+strings.Repeat(`"",`, 100_000)+`""]}`)
+	f(errTokens, `{"type":"int","unused":[`+strings.Repeat(`{"":0},`, maxTokens/4)+`0]}`)
 }
