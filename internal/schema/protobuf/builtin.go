@@ -2,11 +2,13 @@ package protobuf
 
 import (
 	"bytes"
+	_ "embed"
 	"fmt"
 	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -26,6 +28,7 @@ func (p *parser) declareBuiltins() {
 			s.message.fields[f.number] = f
 		}
 		p.fields = append(p.fields, fields...)
+		p.charge(messageBytes + len(fields)*fieldBytes)
 		return s.message
 	}
 	f := func(name string, k kind) *field { return &field{name: name, kind: k} }
@@ -56,9 +59,19 @@ func (p *parser) declareBuiltins() {
 	add("google.type.Date", dateForm, f("year", kindInt32), f("month", kindInt32), f("day", kindInt32))
 	add("google.type.TimeOfDay", timeOfDayForm,
 		f("hours", kindInt32), f("minutes", kindInt32), f("seconds", kindInt32), f("nanos", kindInt32))
-	add("google.type.Money", nil, f("currencyCode", kindString), f("units", kindInt64), f("nanos", kindInt32))
-	add("google.type.LatLng", nil, f("latitude", kindDouble), f("longitude", kindDouble))
+	p.file(googleTypes())
 }
+
+//go:embed googletype.proto
+var googleTypesText string
+
+var googleTypes = sync.OnceValue(func() []byte {
+	file, err := Compile(googleTypesText)
+	if err != nil {
+		panic("BUG: " + err.Error())
+	}
+	return file
+})
 
 func (o object) int64(number int32) int64 { return int64(o.slot(number).last.bits) }
 func (o object) int32(number int32) int   { return int(int32(o.int64(number))) }

@@ -12,6 +12,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/teralog/teralog/internal/schema/recordjson"
@@ -208,7 +209,7 @@ func (d *decoder) field(s *slot, depth int) {
 		for t := range d.occurrences(s) {
 			merged = append(merged, d.bytes(t)...)
 		}
-		d.base64(merged)
+		d.undefined(f, func() { d.base64(merged) })
 	default:
 		d.scalar(f, s.last)
 	}
@@ -284,14 +285,16 @@ func (d *decoder) scalar(f *field, t token) {
 		d.base64(d.bytes(t))
 	case kindUnresolved:
 		if t.wire == wireVarint {
-			b = strconv.AppendInt(b, int64(v), 10)
+			d.undefined(f, func() { d.write(strconv.FormatInt(int64(v), 10)) })
 		} else {
-			d.base64(d.bytes(t))
+			d.undefined(f, func() { d.base64(d.bytes(t)) })
 		}
 	case kindEnum:
-		if f.enum != nil && f.enum.null {
+		if f.enum == nil {
+			d.undefined(f, func() { d.write(strconv.Itoa(int(int32(v)))) })
+		} else if f.enum.null {
 			b = append(b, "null"...)
-		} else if f.enum != nil && f.enum.values[int32(v)] != "" {
+		} else if f.enum.values[int32(v)] != "" {
 			d.quote([]byte(f.enum.values[int32(v)]))
 		} else {
 			b = strconv.AppendInt(b, int64(int32(v)), 10)
@@ -316,6 +319,15 @@ func (d *decoder) scalar(f *field, t token) {
 		b = append(strconv.AppendInt(append(b, '"'), unzigzag(v), 10), '"')
 	}
 	d.write(string(b))
+}
+
+// undefined names the type that f lacks a descriptor of, so that the raw value does not pass for a decoded one.
+func (d *decoder) undefined(f *field, value func()) {
+	d.write(`{"@type":`)
+	d.quote([]byte(strings.TrimPrefix(f.typeName, ".")))
+	d.write(`,"value":`)
+	value()
+	d.write("}")
 }
 
 func unzigzag(v uint64) int64 { return int64(v>>1) ^ -int64(v&1) }

@@ -79,11 +79,11 @@ func TestFields(t *testing.T) {
 	f(num(8, 1)+num(9, 1)+str(1, "a")+group(3, ""), `{"code":1}`)
 
 	// Types without a descriptor.
-	f(str(12, "a")+str(12, "bc"), `{"lost":"YWJj"}`)
-	f(str(12, ""), `{"lost":""}`)
-	f(num(12, -3), `{"lost":-3}`)
+	f(str(12, "a")+str(12, "bc"), `{"lost":{"@type":"other.Lost","value":"YWJj"}}`)
+	f(str(12, ""), `{"lost":{"@type":"other.Lost","value":""}}`)
+	f(num(12, -3), `{"lost":{"@type":"other.Lost","value":-3}}`)
 	f(num(12, 0), `{}`)
-	f(num(14, 1)+str(14, "abc"), `{"manyLost":[1,"YWJj"]}`)
+	f(num(14, 1)+str(14, "abc"), `{"manyLost":[{"@type":"other.Lost","value":1},{"@type":"other.Lost","value":"YWJj"}]}`)
 }
 
 func TestMalformed(t *testing.T) {

@@ -28,6 +28,7 @@ func Parse(file []byte, references ...[]byte) (*File, error) {
 		}
 	}
 	p.link()
+	f.memory = p.memory
 	return f, nil
 }
 
@@ -37,12 +38,21 @@ type parser struct {
 	reader
 	root   *symbol
 	fields []*field // of all files, to be linked
+	memory int      // the estimate for all files so far
 
 	presence, encoding uint64 // the current file's features
 }
 
 // Values of FeatureSet.field_presence and FeatureSet.message_encoding.
 const presenceImplicit, encodingDelimited = 2, 2
+
+// charge adds n bytes to the estimate of memory.
+func (p *parser) charge(n int) {
+	p.memory += n
+	if p.memory > maxParsedBytes {
+		p.fail("%w", errMemory)
+	}
+}
 
 // all yields the occurrences of a field of the message in t.
 func (p *parser) all(t token, number int32, wire wireType) iter.Seq[token] {
@@ -62,6 +72,7 @@ func (p *parser) text(t token, number int32) string {
 			p.fail("the name at byte %d is not valid UTF-8", t.at)
 		}
 	}
+	p.charge(len(b))
 	return string(b)
 }
 
@@ -91,6 +102,7 @@ func (p *parser) file(data []byte) []*Message {
 	if !p.checkDepth(strings.Count(name, ".") + 1) {
 		return nil
 	}
+	p.charge((strings.Count(name, ".") + 1) * messageBytes)
 	return p.members(t, p.declarePath(name), 1, messages, enums, extensions)
 }
 
@@ -123,6 +135,7 @@ func (p *parser) members(t token, scope *symbol, depth int, messages, enums, ext
 
 func (p *parser) message(t token, scope *symbol, depth int) *Message {
 	const name, fields, messages, enums, extensions, options, mapEntry = 1, 2, 3, 4, 6, 7, 7
+	p.charge(messageBytes)
 	s := scope.declare(p.text(t, name))
 	if s.name == "" {
 		p.fail("the message at byte %d has no name", t.at)
@@ -143,8 +156,10 @@ func (p *parser) enum(t token, scope *symbol) {
 	if s.values != nil {
 		return
 	}
+	p.charge(messageBytes)
 	s.values = map[int32]string{}
 	for t := range p.all(t, values, wireBytes) {
+		p.charge(valueBytes)
 		n := int32(p.varint(t, number))
 		s.values[n] = cmp.Or(s.values[n], p.text(t, name))
 	}
@@ -168,6 +183,7 @@ func (p *parser) field(t token, scope *symbol) *field {
 	}
 	f.implicit = f.oneof == 0 && p.varint(t, proto3Optional) == 0 &&
 		cmp.Or(p.varint(t, options, features, 1), p.presence) == presenceImplicit
+	p.charge(fieldBytes + len(f.name))
 	p.fields = append(p.fields, f)
 	p.expandMap(f)
 	return f
@@ -180,13 +196,14 @@ var scalarKinds = map[string]kind{
 	"int64": kindInt64, "uint64": kindUint64, "sint64": kindSint64, "fixed64": kindFixed64, "sfixed64": kindSfixed64,
 }
 
-// expandMap declares the entry type of a field whose type name is "map<K, V>", as Karapace leaves it.
+// expandMap declares the entry type of a field whose type name is "map<K, V>", as Compile and Karapace leave it.
 func (p *parser) expandMap(f *field) {
 	types, isMap := strings.CutPrefix(f.typeName, "map<")
 	if !isMap {
 		return
 	}
 	f.typeName, f.repeated = camelCase("_"+f.name)+"Entry", true
+	p.charge(messageBytes + 2*fieldBytes + len(f.typeName))
 	entry := f.scope.declare(f.typeName)
 	entry.message = &Message{symbol: entry, fields: map[int32]*field{}, mapEntry: true}
 	key, value, _ := strings.Cut(strings.TrimSuffix(types, ">"), ",")
@@ -226,7 +243,7 @@ func (p *parser) link() {
 	for _, f := range p.fields {
 		if f.repeated && f.message != nil && f.message.mapEntry {
 			key, value := f.message.fields[1], f.message.fields[2]
-			f.isMap = key != nil && value != nil && key.message == nil && key.enum == nil && !key.repeated && !value.repeated
+			f.isMap = key != nil && value != nil && key.message == nil && key.kind != kindEnum && key.kind != kindUnresolved && !key.repeated && !value.repeated
 		}
 	}
 }

@@ -56,8 +56,8 @@ func TestResolve(t *testing.T) {
 	f(".a.b.T", `{"top":1}`)
 	f(".T", `{"root":1}`)
 	f("c.T", `{"sibling":1}`)
-	f(".b.T", `"CAE="`)
-	f("a.c", `"CAE="`) // a package is not a type
+	f(".b.T", `{"@type":"b.T","value":"CAE="}`)
+	f("a.c", `{"@type":"a.c","value":"CAE="}`) // a package is not a type
 	f("google.protobuf.BoolValue", `true`)
 }
 
@@ -98,7 +98,7 @@ func TestDescriptors(t *testing.T) {
 
 	// An enum that is declared as a message, and one without a descriptor.
 	f(topMessage("M", scalarField("e", 1, kindMessage, str(6, "E")))+str(5, str(1, "E")+enumValue("A", 0)), num(1, 0), `{"e":"A"}`)
-	f(topMessage("M", scalarField("e", 1, kindEnum, str(6, "E"), repeated)), str(1, "\x01\x02"), `{"e":[1,2]}`)
+	f(topMessage("M", scalarField("e", 1, kindEnum, str(6, "E"), repeated)), str(1, "\x01\x02"), `{"e":[{"@type":"E","value":1},{"@type":"E","value":2}]}`)
 
 	// An entry type without a value is not a map.
 	f(topMessage("M", mapField("m", 1, kindBool, "")), str(1, num(1, 1)), `{"m":[{"key":true}]}`)

@@ -47,3 +47,17 @@ func FuzzAppendJSON(f *testing.F) {
 		}
 	})
 }
+
+func FuzzCompile(f *testing.F) {
+	f.Add(orderText, []byte(orderSeed))
+	f.Add(`message A { optional group G = 1 {} extend A { A a = 2 [features = { a: IMPLICIT }]; } }`, []byte(group(1, "")))
+	f.Fuzz(func(t *testing.T, text string, data []byte) {
+		descriptor, err := Compile(text)
+		if err != nil {
+			return
+		}
+		if file, err := Parse(descriptor); err == nil && len(file.messages) > 0 {
+			checkOutput(t, file.messages[0].symbol.message, data)
+		}
+	})
+}

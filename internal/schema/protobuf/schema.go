@@ -9,7 +9,11 @@ import (
 // A File is a schema with its references. It is immutable and safe for concurrent use.
 type File struct {
 	messages []*Message
+	memory   int
 }
+
+// Memory estimates the bytes that f keeps alive.
+func (f *File) Memory() int { return f.memory }
 
 // A Message is a message type. It is immutable and safe for concurrent use.
 type Message struct {

@@ -58,7 +58,7 @@ func (r *reader) failShort(format string, args ...any) {
 
 func (r *reader) checkDepth(depth int) bool {
 	if depth > maxDepth {
-		r.fail("nesting exceeds the limit of %d levels", maxDepth)
+		r.fail("%w", errDepth)
 	}
 	return r.err == nil
 }
