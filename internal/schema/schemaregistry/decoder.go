@@ -1,14 +1,11 @@
 package schemaregistry
 
 import (
-	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"time"
 
 	"github.com/teralog/teralog/internal/text/units"
@@ -24,7 +21,8 @@ type Decoder struct {
 	written  int
 }
 
-// A Budget bounds all work of a Decoder. The zero value sets no bounds.
+// A Budget bounds all work of a Decoder. With the zero value, it waits for each fetch to end,
+// which takes at most a minute.
 type Budget struct {
 	Wait      time.Duration // for the registry; afterwards only known schemas are used
 	JSONBytes int           // a few stored bytes can stand for megabytes
@@ -38,7 +36,8 @@ func (r *Registry) Decoder(ctx context.Context, budget Budget) *Decoder {
 	return &Decoder{registry: r, ctx: ctx, budget: budget}
 }
 
-// A Result is what a Decoder has made of a key or a value. If the bytes have no frame, it is zero.
+// A Result is what a Decoder has made of a key or a value. It is zero if the bytes have no frame,
+// and for a key whose id is not one of its topic's key subject.
 type Result struct {
 	JSON   []byte // on one line, without control characters; nil if Err is set
 	Schema Label  // set with JSON
@@ -49,7 +48,7 @@ type Result struct {
 type Label struct {
 	ID   uint32 `json:"id"`
 	Type string `json:"type"`           // AVRO, PROTOBUF or JSON
-	Name string `json:"name,omitempty"` // of the record or message, or the title of a JSON schema
+	Name string `json:"name,omitempty"` // of the record, the union's branch or the message, or the title of a JSON schema
 }
 
 // Text returns what searches compare with: the content of a string, and other JSON as it is.
@@ -67,12 +66,13 @@ type Subject struct {
 	Key   bool
 }
 
-var (
-	// ErrUnavailable matches the error of bytes that may be decodable later, since the fault is not theirs.
-	ErrUnavailable = errors.New("the schema is unavailable")
-	// ErrNeedsScan matches the error of Keys if only the decoded keys of all records can tell which stand for a text.
-	ErrNeedsScan = errors.New("the stored form of such a key cannot be derived from its text")
-)
+// name returns the subject's name in the registry.
+func (s Subject) name() string {
+	if s.Key {
+		return s.Topic + "-key"
+	}
+	return s.Topic + "-value"
+}
 
 // IsFramed reports whether stored bytes begin like those of a serializer.
 func IsFramed(stored []byte) bool { return schemaID(stored) != 0 }
@@ -88,19 +88,27 @@ func (d *Decoder) decode(of Subject, stored []byte, isHead bool) Result {
 	if d == nil || id == 0 {
 		return Result{}
 	}
-	if limit := d.budget.JSONBytes; limit > 0 && d.written > limit {
-		return Result{Err: fmt.Errorf("this request has reached its limit of %s of decoded text", units.FormatSize(int64(limit)))}
+	if of.Key {
+		if isFramed, err := d.isKeySchema(of, id); !isFramed {
+			return Result{Err: err}
+		}
 	}
-	schemas, err := d.get(entryKey{id: id})
-	if err != nil {
+	if limit := d.budget.JSONBytes; limit > 0 && d.written > limit {
+		return Result{Err: unavailable("this request has reached its limit of " + units.FormatSize(int64(limit)) + " of decoded text")}
+	}
+	c, err := d.get(entryKey{of, id}, 0)
+	if c.schema == nil {
 		return Result{Err: err}
 	}
-	text, name, err := schemas[0].decode(stored[frameBytes:])
+	text, name, err := c.schema.decode(stored[frameBytes:])
 	d.written += len(text)
 	if err != nil && !(isHead && len(text) > 0 && errors.Is(err, io.ErrUnexpectedEOF)) {
 		return Result{Err: fmt.Errorf("schema %d: %w", id, err)}
 	}
-	return Result{JSON: escapeControls(text), Schema: Label{id, schemas[0].format, fmt.Sprintf("%.200s", name)}}
+	if len(name) > maxNameLength {
+		name = fmt.Sprintf("%.*s", maxNameLength, name)
+	}
+	return Result{JSON: escapeControls(text), Schema: Label{id, c.schema.format, name}}
 }
 
 // Written returns the bytes of JSON so far, including those of failures.
@@ -111,44 +119,20 @@ func (d *Decoder) Written() int {
 	return d.written
 }
 
-// Keys returns the framed keys that stand for a text in a topic: one for each Avro schema under
-// the subject TOPIC-key of which the text is a string or a number.
-func (d *Decoder) Keys(topic, text string) (keys [][]byte, _ error) {
-	if d == nil {
-		return nil, nil
+// get returns the content of an entry, after waiting for it as long as the budget allows.
+// Content that comes with an error is that of an earlier fetch.
+func (d *Decoder) get(key entryKey, keyID uint32) (content, error) {
+	c, wait, err := d.registry.get(key, keyID, d.budget.Wait == 0)
+	if wait == nil {
+		return c, err
 	}
-	schemas, err := d.get(entryKey{subject: topic + "-key"})
-	for _, s := range schemas {
-		key, ok := s.avro.AppendKey(binary.BigEndian.AppendUint32([]byte{0}, s.id), text)
-		if ok && !slices.ContainsFunc(keys, func(other []byte) bool { return bytes.Equal(key, other) }) {
-			keys = append(keys, key)
-		}
+	if d.budget.Wait == 0 {
+		return wait(d.ctx.Done())
 	}
-	return keys, err
-}
-
-// SameData reports whether a and b are framed, and differ at most in the id of their schema.
-func SameData(a, b []byte) bool {
-	return schemaID(a) != 0 && schemaID(b) != 0 && bytes.Equal(a[frameBytes:], b[frameBytes:])
-}
-
-func (d *Decoder) get(key entryKey) ([]*Schema, error) {
-	schemas, ready, err := d.registry.get(key)
-	left := d.budget.Wait - d.waited
-	if ready == nil || d.budget.Wait > 0 && left <= 0 {
-		return schemas, err
-	}
-	var spent <-chan time.Time
-	if d.budget.Wait > 0 {
-		spent = time.After(left)
-	}
+	ctx, cancel := context.WithTimeout(d.ctx, d.budget.Wait-d.waited)
+	defer cancel()
 	began := time.Now()
-	select {
-	case <-ready:
-	case <-spent:
-	case <-d.ctx.Done():
-	}
+	c, err = wait(ctx.Done())
 	d.waited += time.Since(began)
-	schemas, _, err = d.registry.get(key)
-	return schemas, err
+	return c, err
 }

@@ -3,7 +3,6 @@ package schemaregistry
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"time"
 
@@ -12,30 +11,16 @@ import (
 
 const (
 	maxCacheEntries = 1000
-	maxCacheBytes   = 32 << 20 // of the responses that the entries were parsed from
-	maxFetches      = 16       // at once
-
-	schemaLifetime  = 10 * time.Minute // a registry that is set up again reuses ids
-	subjectLifetime = 10 * time.Second // a subject gains versions
-	errorLifetime   = 5 * time.Second
-
-	// maxErrors bounds the fetches that fail within errorLifetime. Binary data that begins
-	// with a zero byte looks framed, and can name another schema in each record.
-	maxErrors = 50
+	maxCacheBytes   = 32 << 20 // of parsed schemas
 )
 
-var (
-	errSlow    = errors.New("the schema registry has not responded yet")
-	errResting = fmt.Errorf("the schema registry is left alone for a moment, after %d requests without a result", maxErrors)
-)
-
-// Config describes a Registry. All fields are required.
+// Config describes a Registry. All fields but Patience are required.
 type Config struct {
 	Settings // that have passed Check
 	ReadFile FileReader
 	Dialer   wire.Dialer
-	// Patience is how long a caller waits for a fetch, which then goes on in the background.
-	// No caller waits again until a fetch has ended within that time.
+	// Patience is how long a Decoder with a Budget.Wait waits for a fetch, which then goes on in the
+	// background. No such Decoder waits for that Subject again until a fetch has ended within that time.
 	Patience time.Duration
 }
 
@@ -46,31 +31,16 @@ type Registry struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
+	large   chan struct{} // held by the one fetch that has exceeded smallFetchBytes
+	parsing sync.Mutex
 
-	mu          sync.Mutex
-	entries     map[entryKey]*entry
-	bytes       int   // the sum over entries
-	uses        int64 // counts calls of get
-	fetches     int   // running now
-	slow        bool  // the last fetch outlasted Patience
-	errors      int   // fetches that have failed since errorsSince
-	errorsSince time.Time
-	status      Status
-}
-
-// An entryKey names either a schema or a subject.
-type entryKey struct {
-	id      uint32
-	subject string
-}
-
-type entry struct {
-	schemas []*Schema
-	err     error
-	bytes   int
-	expires time.Time
-	lastUse int64
-	ready   chan struct{} // nil unless a fetch is running; closed when that has ended or outlasted Patience
+	mu       sync.Mutex
+	entries  map[entryKey]*entry
+	accounts map[Subject]*account
+	bytes    int   // the sum over entries
+	uses     int64 // counts calls of get
+	fetches  int   // running now
+	status   Status
 }
 
 // Status tells how the registry has responded.
@@ -85,7 +55,7 @@ func New(c Config) *Registry {
 	if c.URL == "" {
 		return nil
 	}
-	r := &Registry{Config: c, entries: map[entryKey]*entry{}}
+	r := &Registry{Config: c, large: make(chan struct{}, 1), entries: map[entryKey]*entry{}, accounts: map[Subject]*account{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
@@ -111,127 +81,142 @@ func (r *Registry) Status() Status {
 	return r.status
 }
 
-// get returns what is known of a key now, and starts a fetch if that is out of date. If ready
-// is not nil, the result may be better once ready is closed.
-func (r *Registry) get(key entryKey) (_ []*Schema, ready <-chan struct{}, _ error) {
+// get returns what is known of a key now, and starts a fetch if that is out of date. If the caller
+// should wait for a better result, get also returns a function that does so until stop is closed.
+// A patient caller waits for the whole fetch, with its retries.
+func (r *Registry) get(key entryKey, keyID uint32, patient bool) (_ content, wait func(stop <-chan struct{}) (content, error), _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now := time.Now()
 	e := r.entries[key]
-	if e == nil || e.ready == nil && now.After(e.expires) {
-		if err := r.admit(now); err == nil {
+	if e == nil || e.done == nil && time.Since(e.fetched) >= e.lifetime(keyID) {
+		err := r.admit(key.Subject)
+		switch {
+		case err == nil:
 			e = r.start(key)
-		} else if e == nil {
-			return nil, nil, err
+		case e == nil:
+			return content{}, nil, err
+		case e.err == nil:
+			return e.content, nil, err
 		}
 	}
 	r.uses++
 	e.lastUse = r.uses
-	if r.slow {
-		return e.schemas, nil, e.err
+	switch {
+	case e.done == nil:
+	case patient && !time.Now().Before(e.account.outageUntil):
+		wait = r.waiter(e, e.done)
+	case !patient && !e.account.slow:
+		wait = r.waiter(e, e.due)
 	}
-	return e.schemas, e.ready, e.err
+	return e.content, wait, e.err
+}
+
+func (r *Registry) waiter(e *entry, ready <-chan struct{}) func(<-chan struct{}) (content, error) {
+	return func(stop <-chan struct{}) (content, error) {
+		select {
+		case <-ready:
+		case <-stop:
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return e.content, e.err
+	}
 }
 
 // admit returns why no fetch may start.
-func (r *Registry) admit(now time.Time) error {
-	if now.Sub(r.errorsSince) > errorLifetime {
-		r.errors, r.errorsSince = 0, now
+func (r *Registry) admit(of Subject) error {
+	if a := r.accounts[of]; a != nil {
+		if err := a.admit(time.Now()); err != nil {
+			return err
+		}
 	}
-	switch {
-	case r.errors >= maxErrors && r.status.Failure != nil:
-		return r.status.Failure
-	case r.errors >= maxErrors:
-		return errResting
-	case r.fetches == maxFetches:
+	if r.fetches == maxFetches || r.ctx.Err() != nil {
 		return errSlow
 	}
-	return r.ctx.Err()
+	return nil
 }
 
 func (r *Registry) start(key entryKey) *entry {
-	e := r.entries[key]
-	if e == nil {
-		e = &entry{err: errSlow}
-		r.entries[key] = e
+	began := time.Now()
+	a, e := r.accounts[key.Subject], r.entries[key]
+	if a == nil {
+		a = &account{errorsSince: began}
+		r.accounts[key.Subject] = a
 	}
-	ready := make(chan struct{})
-	e.ready = ready
+	if e == nil {
+		e = &entry{account: a}
+		r.entries[key] = e
+		a.entries++
+	}
+	if e.err == nil {
+		e.err = a.pending()
+	}
 	r.fetches++
-	release := sync.OnceFunc(func() { close(ready) })
+	a.fetches++
+	done, due := make(chan struct{}), make(chan struct{})
+	e.done, e.due = done, due
+	release := sync.OnceFunc(func() { close(due) })
 	impatient := time.AfterFunc(r.Patience, func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.slow = true
+		a.slow = true
 		release()
 	})
 	r.running.Go(func() {
-		schemas, bytes, err := r.run(r.ctx, key.load)
+		c, err := r.fetch(key)
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.slow = !impatient.Stop()
-		r.finish(key, e, schemas, bytes, err)
+		a.slow = !impatient.Stop()
+		r.finish(e, began, c, err)
 		release()
+		close(done)
 	})
 	return e
 }
 
-func (key entryKey) load(f *fetch) ([]*Schema, error) {
-	if key.subject != "" {
-		return f.keySchemas(key.subject)
-	}
-	s, err := f.schema(key.id)
-	if err != nil {
-		return nil, err
-	}
-	return []*Schema{s}, nil
-}
-
-func (r *Registry) finish(key entryKey, e *entry, schemas []*Schema, bytes int, err error) {
-	now, lifetime := time.Now(), schemaLifetime
-	if key.subject != "" {
-		lifetime = subjectLifetime
-	}
-	if err != nil {
-		lifetime, bytes = errorLifetime, 0
-		r.errors++
-	}
+func (r *Registry) finish(e *entry, began time.Time, c content, err error) {
+	now := time.Now()
 	r.fetches--
-	e.ready, e.expires = nil, now.Add(lifetime)
+	e.done, e.due, e.fetched = nil, nil, now
 	if cause, failed := errors.AsType[failure](err); failed {
 		r.status.Failed++
 		r.status.Failure, r.status.FailedAt = cause, now
-		if e.err != nil { // what has been fetched before outlasts an outage
-			e.err = cause
-		}
+		e.err = cause
 	} else {
 		r.status.Fetched++
 		r.status.Failure = nil
-		r.bytes += bytes - e.bytes
-		e.schemas, e.bytes, e.err = schemas, bytes, err
-		if err != nil && key.subject == "" {
-			e.err = fmt.Errorf("schema %d: %w", key.id, err)
+		r.bytes += c.memory() - e.memory()
+		e.rechecks++
+		if c.versions() != e.versions() {
+			e.rechecks = 0
 		}
+		e.content, e.err = c, err
 	}
+	e.account.finish(began, now, err, r.status.Failure)
 	for len(r.entries) > maxCacheEntries || r.bytes > maxCacheBytes {
-		if !r.evictOne() {
+		if !r.evictOne(e) {
 			break
 		}
 	}
 }
 
-// evictOne removes the entry that has gone unused for longest, unless all are being fetched.
-func (r *Registry) evictOne() bool {
-	var oldest *entry
-	var oldestKey entryKey
+// evictOne removes an entry other than newest, unless all are being fetched.
+func (r *Registry) evictOne(newest *entry) bool {
+	var victim *entry
+	var victimKey entryKey
 	for key, e := range r.entries {
-		if e.ready == nil && (oldest == nil || e.lastUse < oldest.lastUse) {
-			oldest, oldestKey = e, key
+		if e != newest && e.done == nil && (victim == nil || e.evictsBefore(victim)) {
+			victim, victimKey = e, key
 		}
 	}
-	if oldest != nil {
-		r.bytes -= oldest.bytes
-		delete(r.entries, oldestKey)
+	if victim == nil {
+		return false
 	}
-	return oldest != nil
+	r.bytes -= victim.memory()
+	delete(r.entries, victimKey)
+	victim.account.entries--
+	if victim.account.entries == 0 {
+		delete(r.accounts, victimKey.Subject)
+	}
+	return true
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -78,6 +79,8 @@ func inBubble(t *testing.T, test func(*rig)) {
 
 func (r *rig) page() *Decoder { return r.registry.Decoder(r.t.Context(), Budget{Wait: time.Second}) }
 
+func (r *rig) command() *Decoder { return r.registry.Decoder(r.t.Context(), Budget{}) }
+
 func describe(r Result) string {
 	if r.Err != nil {
 		return "error: " + r.Err.Error()
@@ -88,7 +91,12 @@ func describe(r Result) string {
 // shows expects a result that begins with want, or with an empty want no result.
 func (r *rig) shows(stored, want string) {
 	r.t.Helper()
-	if got := describe(r.page().Decode(Subject{}, []byte(stored))); !strings.HasPrefix(got, want) || want == "" && got != "" {
+	r.showsFor(Subject{Topic: "t"}, stored, want)
+}
+
+func (r *rig) showsFor(of Subject, stored, want string) {
+	r.t.Helper()
+	if got := describe(r.page().Decode(of, []byte(stored))); !strings.HasPrefix(got, want) || want == "" && got != "" {
 		r.t.Errorf("%q gives %s; want %s", stored, got, want)
 	}
 }
@@ -101,14 +109,11 @@ func field(number byte, parts ...string) string {
 
 // addProtobuf registers a file with the messages A {string s = 1} and B {C {dep.D d = 1}}, and the file that it imports.
 func (r *rig) addProtobuf() (frame string) {
-	const optionalString, optionalMessage = "\x18\x01\x20\x01\x28\x09", "\x18\x01\x20\x01\x28\x0b"
-	text := field(2, field(1, "s"), optionalString)
-	imported := field(2, "dep") + field(4, field(1, "D"), text)
-	file := field(2, "shop") + field(4, field(1, "A"), text) +
-		field(4, field(1, "B"), field(3, field(1, "C"), field(2, field(1, "d"), optionalMessage, field(6, ".dep.D"))))
-	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
-	r.Add("dir/dep.proto", version{Type: "PROTOBUF", Text: encode(imported)}) // registered as a descriptor
-	return r.Add("p", version{Type: "PROTOBUF", Text: "message A {}", Serialized: encode(file), References: references{{Subject: "dir/dep.proto", Version: 1}}})
+	const optionalString = "\x18\x01\x20\x01\x28\x09"
+	imported := field(2, "dep") + field(4, field(1, "D"), field(2, field(1, "s"), optionalString))
+	r.Add("dir/dep.proto", version{Type: "PROTOBUF", Text: base64.StdEncoding.EncodeToString([]byte(imported))}) // registered as a descriptor
+	return r.Add("p", version{Type: "PROTOBUF", References: references{{Subject: "dir/dep.proto", Version: 1}}, Text: `syntax = "proto3";
+		package shop; import "dir/dep.proto"; message A { string s = 1; } message B { message C { dep.D d = 1; } }`})
 }
 
 func TestFormats(t *testing.T) {
@@ -143,6 +148,10 @@ func TestFormats(t *testing.T) {
 
 		r.shows(r.Add("b", version{Text: `"bytes"`})+"\x02A", `"AkE=" AVRO bytes`)
 
+		events := r.Add("e", version{Text: `[{"type":"record","name":"shop.Placed","fields":[]},{"type":"record","name":"shop.Cancelled","fields":[]}]`})
+		r.shows(events+"\x00", `{"Placed":{}} AVRO shop.Placed`)
+		r.shows(events+"\x02", `{"Cancelled":{}} AVRO shop.Cancelled`)
+
 		asked := r.Requests()
 		for _, unframed := range []string{"", "text", "\x00\x00\x00\x01", "\x00\x00\x00\x00\x00\x00\x00\x2a", "\x00\xff\x00\x00\x01"} {
 			r.shows(unframed, "")
@@ -165,7 +174,7 @@ func TestUnusableSchemas(t *testing.T) {
 		f(version{Text: `"A"`, References: references{{Subject: "s", Version: 1}}}, "error: schema 1: ") // it refers to itself
 		f(version{Type: "XML"}, `its type is "XML"`)
 		f(version{Text: `"A"`, References: references{{Subject: "gone", Version: 2}}}, `version 2 of "gone": not in the registry`)
-		f(version{Type: "PROTOBUF", Text: "message A {}"}, "only as .proto text")
+		f(version{Type: "PROTOBUF", Text: "message A {"}, "invalid .proto text: line 1")
 		f(version{Text: strings.Repeat(" ", maxFetchBytes)}, "limit of 8")
 		var many references
 		for i := range maxReferences + 1 {
@@ -177,26 +186,6 @@ func TestUnusableSchemas(t *testing.T) {
 		if s := r.registry.Status(); s.Failure != nil || s.Failed != 0 {
 			r.t.Errorf("single schemas count as failures of the registry: %+v", s)
 		}
-	})
-}
-
-func TestDescriptorOnlyBySubject(t *testing.T) {
-	inBubble(t, func(r *rig) {
-		responses := map[string]any{
-			"/schemas/ids/1":                       version{Type: "PROTOBUF", Text: "message A {}"},
-			"/schemas/ids/1/versions?deleted=true": references{{Subject: "s", Version: 2}},
-		}
-		r.Instead(func(w http.ResponseWriter, req *http.Request) {
-			if responses[req.URL.RequestURI()] == nil {
-				w.WriteHeader(http.StatusInternalServerError)
-			}
-			json.NewEncoder(w).Encode(responses[req.URL.RequestURI()])
-		})
-		r.shows(registrytest.Frame(1)+"\x00", "error: schema 1: the registry has it only as .proto text")
-
-		time.Sleep(errorLifetime + 1)
-		responses["/subjects/s/versions/2?deleted=true&format=serialized"] = version{Text: base64.StdEncoding.EncodeToString([]byte(field(4, field(1, "A"))))}
-		r.shows(registrytest.Frame(1)+"\x00", "{} PROTOBUF A")
 	})
 }
 
@@ -261,7 +250,7 @@ func TestSlowRegistryDelaysOnce(t *testing.T) {
 		}
 
 		r.Instead(nil)
-		time.Sleep(requestTimeout + errorLifetime + 1)
+		time.Sleep(fetchTimeout)
 		page() // its requests show that the registry is back
 		synctest.Wait()
 		if decoded, _ := page(); decoded != len(frames) {
@@ -289,55 +278,31 @@ func TestBounds(t *testing.T) {
 		for id := range uint32(1000) {
 			r.shows(registrytest.Frame(1000+id), "error: ")
 		}
-		if r.Requests() != 1+maxErrors {
-			r.t.Errorf("%d requests for data that only looks framed; want %d", r.Requests()-1, maxErrors)
+		if r.Requests() != 1+2*maxErrors {
+			r.t.Errorf("%d requests for data that only looks framed; want %d", r.Requests()-1, 2*maxErrors)
 		}
 		time.Sleep(errorLifetime + 1)
 
-		padding := strings.Repeat(" ", maxCacheBytes/5)
+		unused := strings.Repeat("x", maxCacheBytes/5)
 		for i := range maxCacheEntries + 6 {
-			text := `"null"`
+			text := `["null"]`
 			if i >= maxCacheEntries {
-				text += padding
+				text = `["null",{"type":"enum","name":"E","symbols":["` + unused + `"]}]`
 			}
-			r.shows(r.Add(fmt.Sprint(i), version{Text: text}), "null")
+			r.showsFor(Subject{Topic: fmt.Sprint(i)}, r.Add(fmt.Sprint(i), version{Text: text})+"\x00", "null")
 			asked := r.Requests()
 			if r.shows(known, `"a"`); r.Requests() != asked {
 				r.t.Fatal("a schema that is in use has been evicted")
 			}
-			if n, bytes := len(r.registry.entries), r.registry.bytes; n > maxCacheEntries || bytes > maxCacheBytes {
+			if n, bytes := len(r.registry.entries), r.registry.bytes; n > maxCacheEntries || len(r.registry.accounts) > n || bytes > maxCacheBytes {
 				r.t.Fatalf("the cache has %d entries and %d bytes", n, bytes)
 			}
 		}
 
 		nulls := []byte(r.Add("s", version{Text: `{"type":"array","items":"null"}`}) + "\xd0\x0f\x00") // a thousand
 		d := r.registry.Decoder(r.t.Context(), Budget{JSONBytes: 4000})
-		if first, second := d.Decode(Subject{}, nulls), d.Decode(Subject{}, nulls); first.Err != nil || second.Err == nil {
+		if first, second := d.Decode(Subject{}, nulls), d.Decode(Subject{}, nulls); first.Err != nil || !errors.Is(second.Err, ErrUnavailable) {
 			r.t.Errorf("got %v and %v; want a refusal after the first", first.Err, second.Err)
-		}
-	})
-}
-
-func TestKeys(t *testing.T) {
-	inBubble(t, func(r *rig) {
-		f := func(topic, text string, want ...string) {
-			r.t.Helper()
-			if got, err := r.page().Keys(topic, text); err != nil || fmt.Sprintf("%q", got) != fmt.Sprintf("%q", want) {
-				r.t.Errorf("Keys(%s, %s) = %q, %v; want %q", topic, text, got, err, want)
-			}
-		}
-		f("t", "21")
-		number := r.Add("t-key", version{Text: `"long"`})
-		r.Add("t-key", version{Text: `{"type":"record","name":"K","fields":[]}`})
-		r.Add("t-key", version{Type: "JSON", Text: `{"type":"string"}`})
-		text := r.Add("t-key", version{Text: `["null","string"]`})
-		time.Sleep(subjectLifetime + 1)
-		f("t", "21", number+"\x2a", text+"\x02"+avroString("21"))
-		f("t", "o-1", text+"\x02"+avroString("o-1"))
-
-		r.Instead(http.NotFound)
-		if _, err := r.page().Keys("other", "21"); err == nil {
-			r.t.Error("a failure passes for a topic without a key schema")
 		}
 	})
 }

@@ -23,16 +23,29 @@ const (
 const (
 	frameBytes        = 5
 	maxMessageIndexes = 100
+	maxNameLength     = 200 // in a Label
 )
 
 // A Schema decodes the data of one id. It is immutable.
 type Schema struct {
-	id     uint32
 	format string // says which of the following fields is set
 
 	avro     *avro.Schema
 	protobuf *protobuf.File
 	title    string
+}
+
+// memory estimates the bytes that s keeps alive.
+func (s *Schema) memory() int {
+	switch {
+	case s == nil:
+		return 0
+	case s.avro != nil:
+		return s.avro.Memory()
+	case s.protobuf != nil:
+		return s.protobuf.Memory()
+	}
+	return len(s.title)
 }
 
 // schemaID returns the id in the frame of stored bytes, or 0 if they have none. Registries count
@@ -53,7 +66,7 @@ func (s *Schema) decode(data []byte) (text []byte, name string, err error) {
 			data = append(binary.AppendVarint(nil, int64(len(data))), data...)
 		}
 		text, err = s.avro.AppendJSON(nil, data)
-		return text, s.avro.Name(), err
+		return text, s.avro.NameOf(data), err
 	case formatProtobuf:
 		indexes, data, err := messageIndexes(data)
 		if err != nil {

@@ -4,9 +4,12 @@ package registrytest
 import (
 	"encoding/binary"
 	"encoding/json"
-	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
 )
 
@@ -15,7 +18,6 @@ type Schema struct {
 	Type       string      `json:"schemaType,omitempty"` // empty: Avro
 	Text       string      `json:"schema"`
 	References []Reference `json:"references,omitempty"`
-	Serialized string      `json:"-"` // the response to format=serialized; empty: Text
 	ID         uint32      `json:"id"`
 }
 
@@ -26,33 +28,35 @@ type Reference struct {
 }
 
 // A Fake is the HTTP handler of a registry. The zero value has no schemas.
+//
+// It resolves an id as Confluent's registry does. A subject such as ":.pay:t-value" is in the context
+// ".pay", which counts its own ids. Like Karapace for a schema with imports, it serializes no Protobuf.
 type Fake struct {
-	mu        sync.Mutex
-	responses map[string]any // by request URI
-	versions  map[string][]int
-	ids       uint32
-	requests  int
-	instead   http.HandlerFunc
+	mu       sync.Mutex
+	subjects map[string][]Schema
+	uses     map[string][]Reference // by context prefix, such as ":.pay:" or ""; the index is the id less 1
+	requests int
+	instead  http.HandlerFunc
+}
+
+func contextOf(subject string) string {
+	if !strings.HasPrefix(subject, ":.") {
+		return ""
+	}
+	return subject[:strings.Index(subject[1:], ":")+2]
 }
 
 // Add registers the next version of a subject, and returns the frame of its records.
 func (f *Fake) Add(subject string, s Schema) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.responses == nil {
-		f.responses, f.versions = map[string]any{}, map[string][]int{}
+	if f.subjects == nil {
+		f.subjects, f.uses = map[string][]Schema{}, map[string][]Reference{}
 	}
-	f.ids++
-	s.ID = f.ids
-	version, path := len(f.versions[subject])+1, "/subjects/"+url.PathEscape(subject)+"/versions"
-	f.versions[subject] = append(f.versions[subject], version)
-	f.responses[path+"?deleted=true"] = f.versions[subject]
-	f.responses[fmt.Sprintf("%s/%d?deleted=true", path, version)] = s
-	f.responses[fmt.Sprintf("/schemas/ids/%d", s.ID)] = s
-	if s.Serialized != "" {
-		s.Text = s.Serialized
-	}
-	f.responses[fmt.Sprintf("/schemas/ids/%d?format=serialized", s.ID)] = s
+	context := contextOf(subject)
+	f.uses[context] = append(f.uses[context], Reference{subject, len(f.subjects[subject]) + 1})
+	s.ID = uint32(len(f.uses[context]))
+	f.subjects[subject] = append(f.subjects[subject], s)
 	return Frame(s.ID)
 }
 
@@ -79,14 +83,71 @@ func (f *Fake) Requests() int {
 func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	f.requests++
-	instead, response := f.instead, f.responses[r.URL.RequestURI()]
+	instead := f.instead
 	f.mu.Unlock()
-	switch {
-	case instead != nil:
-		instead(w, r)
-	case response == nil:
-		http.Error(w, `{"error_code":40403,"message":"not found"}`, http.StatusNotFound)
-	default:
-		json.NewEncoder(w).Encode(response)
+	if instead == nil {
+		instead = f.Respond
 	}
+	instead(w, r)
+}
+
+// Respond serves a request as the registry. A handler that was passed to Instead may call it.
+func (f *Fake) Respond(w http.ResponseWriter, r *http.Request) {
+	if response := f.response(r.URL); response != nil {
+		json.NewEncoder(w).Encode(response)
+	} else {
+		http.Error(w, `{"error_code":40403,"message":"not found"}`, http.StatusNotFound)
+	}
+}
+
+func (f *Fake) response(u *url.URL) any {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	path := append(strings.Split(u.EscapedPath(), "/")[1:], "", "", "")
+	switch path[0] {
+	case "contexts":
+		contexts := []string{"."}
+		for _, context := range slices.Sorted(maps.Keys(f.uses)) {
+			if context != "" {
+				contexts = append(contexts, strings.Trim(context, ":"))
+			}
+		}
+		return contexts
+	case "schemas":
+		id, _ := strconv.Atoi(path[2])
+		use, found := f.resolve(id, u.Query().Get("subject"))
+		if found && path[3] == "versions" {
+			return []Reference{use}
+		} else if found {
+			return f.subjects[use.Subject][use.Version-1]
+		}
+	case "subjects":
+		subject, _ := url.PathUnescape(path[1])
+		var versions []int
+		for i, s := range f.subjects[subject] {
+			if path[3] == strconv.Itoa(i+1) {
+				return s
+			}
+			versions = append(versions, i+1)
+		}
+		if path[3] == "" && versions != nil {
+			return versions
+		}
+	}
+	return nil
+}
+
+// resolve prefers the first context in which the subject has the id, and then takes the subject's own context.
+func (f *Fake) resolve(id int, subject string) (Reference, bool) {
+	context := contextOf(subject)
+	for _, other := range slices.Sorted(maps.Keys(f.uses)) {
+		if uses := f.uses[other]; id > 0 && id <= len(uses) && uses[id-1].Subject == other+subject {
+			context = other
+			break
+		}
+	}
+	if id <= 0 || id > len(f.uses[context]) {
+		return Reference{}, false
+	}
+	return f.uses[context][id-1], true
 }
