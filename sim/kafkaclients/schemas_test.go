@@ -8,11 +8,16 @@ import (
 	"math/big"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	neturl "net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/teralog/teralog/internal/testkit/launch"
@@ -31,7 +36,7 @@ func TestSchemaRegistry(t *testing.T) {
 	}
 	c := startCluster(t, 1)
 	c.env = append(c.env, "PYTHONPATH="+packages)
-	for _, topic := range []string{"avro", "protobuf", "json"} {
+	for _, topic := range []string{"avro", "plain-keys", "mixed-keys", "events", "by-record", "protobuf", "proto-text", "json"} {
 		c.teralog("", "topic create "+topic)
 	}
 	registry, url := c.startRegistry()
@@ -57,6 +62,36 @@ func TestSchemaRegistry(t *testing.T) {
 	find("protobuf", json.Number("42"))
 	find("protobuf", json.Number("9007199254740993"))
 	find("protobuf", json.Number("-9223372036854775808"))
+	c.checkDecoded(written["events"][:1], "events", "--schema-registry", url, "--key", `{"id":1001}`)
+
+	c.checkDecoded(written["avro"], "avro", "--schema-registry", c.faultyProxy(url))
+}
+
+// faultyProxy returns the URL of a proxy that fails each request the first time, in one of several ways.
+func (c *cluster) faultyProxy(registry string) string {
+	target, err := neturl.Parse(registry)
+	c.must(err)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	statuses := []int{http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout, 0}
+	var faults atomic.Int64
+	var failed sync.Map // by request URI
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, isRetry := failed.LoadOrStore(r.RequestURI, true); isRetry {
+			proxy.ServeHTTP(w, r)
+			return
+		}
+		switch status := statuses[int(faults.Add(1)-1)%len(statuses)]; status {
+		case 0:
+			panic(http.ErrAbortHandler) // breaks the connection
+		case http.StatusTooManyRequests:
+			w.Header().Set("Retry-After", "1")
+			fallthrough
+		default:
+			w.WriteHeader(status)
+		}
+	}))
+	c.Cleanup(server.Close)
+	return server.URL
 }
 
 // startRegistry returns the URL of Apicurio's Confluent-compatible API.

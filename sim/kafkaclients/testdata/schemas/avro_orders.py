@@ -84,6 +84,8 @@ def order():
 
 def as_json(value, field=""):
     """Formats what fastavro has decoded. The field's name tells the precision."""
+    if field == "union" and value is not None:  # its string and its bytes would look alike
+        return {{str: "string", int: "long", bytes: "bytes", dict: "Address"}[type(value)]: as_json(value)}
     match value:
         case dict():
             return {name: as_json(v, name) for name, v in value.items()}

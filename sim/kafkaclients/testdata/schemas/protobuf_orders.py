@@ -27,13 +27,13 @@ def compile_shop():
     with tempfile.TemporaryDirectory() as out:
         Path(out, "confluent").write_bytes(confluent.SerializeToString())
         flags = [f"--descriptor_set_in={out}/confluent", f"--python_out={out}", *(f"-I{path}" for path in includes)]
-        assert protoc.main(["protoc", *flags, "shop/money.proto", "shop/item.proto", "shop/order.proto"]) == 0
+        assert protoc.main(["protoc", *flags, "shop/money.proto", "shop/item.proto", "shop/order.proto", "shop/common.proto"]) == 0
         sys.path.append(out)
-        return import_module("shop.item_pb2"), import_module("shop.order_pb2")
+        return import_module("shop.item_pb2"), import_module("shop.order_pb2"), import_module("shop.common_pb2")
 
 
-item, shop = compile_shop()
-TYPES = [shop.Scalars, shop.Order, shop.WellKnown, shop.Order.Note, shop.Order.Parcel, shop.Order.Parcel.Label, item.Item]
+item, shop, common = compile_shop()
+TYPES = [shop.Scalars, shop.Order, shop.WellKnown, shop.Order.Note, shop.Order.Parcel, shop.Order.Parcel.Label, item.Item, common.Common]
 
 SCALARS = {
     Field.CPPTYPE_INT32: lambda: signed(32),

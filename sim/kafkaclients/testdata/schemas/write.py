@@ -3,21 +3,25 @@
 Prints each topic's records as the deserializers decode them, in the form of `teralog consume -o jsonl`.
 """
 
+import faulthandler
 import json
 import random
 import sys
+from base64 import b64encode
 from collections import defaultdict
+from pathlib import Path
 
 import avro_orders
 import protobuf_orders
 from confluent_kafka import Producer
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, record_subject_name_strategy
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import SerializationContext
 from values import boolean, signed, text, tree
 
+faulthandler.dump_traceback_later(120)  # shows where it hangs, before the test ends it
 brokers, url = sys.argv[1:]
 producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True})
 registry = SchemaRegistryClient({"url": url})
@@ -50,9 +54,9 @@ def undecodable(string):
     return lambda context: (string, {context.field: string, context.field + "Error": True})
 
 
-def avro(name, definition, references={}):
-    serializer = AvroSerializer(registry, schema("AVRO", definition, references))
-    return framed("AVRO", name, serializer, AvroDeserializer(registry), avro_orders.as_json)
+def avro(name, definition, references={}, as_json=avro_orders.as_json, conf=None):
+    serializer = AvroSerializer(registry, schema("AVRO", definition, references), conf=conf)
+    return framed("AVRO", name, serializer, AvroDeserializer(registry), as_json)
 
 
 def write(topic, key, value):
@@ -71,11 +75,30 @@ for i in range(200):
     if i == 100:
         write("avro", string_key("o-17"), unframed(None))
         write("avro", unframed("plain"), unframed('{"not": "framed"}'))
-        write("avro", undecodable("\0\0\1\2\3unknown id"), undecodable("\0\0\1\2\3unknown id"))
+        write("avro", unframed("\0\0\1\2\3unknown id"), undecodable("\0\0\1\2\3unknown id"))
 
 # The serializer writes a value of the type bytes without its length.
 for name, value in {"bytes": b"\2\xfb\xff", "double": 0.1, "boolean": False, "string": ""}.items():
     write("avro", string_key(name), avro(name, {"type": name})(value))
+
+# Plain 64-bit keys that begin like the frame of a long: in a topic without a key subject, and in one with another.
+long_id = registry.register_schema("unrelated-key", Schema('"long"', "AVRO"))
+write("mixed-keys", string_key("framed"), unframed("x"))
+for topic in ["plain-keys", "mixed-keys"]:
+    for number in [long_id, *range(64, 128)]:
+        write(topic, unframed(f"\0\0\0\0{number:c}\x7f\x01\x02"), avro("string", {"type": "string"})("decoded"))
+    write(topic, lambda _: (key := (long_id << 24 | 0x809674).to_bytes(8, "big"), {"key": {"base64": b64encode(key).decode()}}), unframed("x"))
+
+# Events with the same fields, under a key that is a record.
+events = [avro_orders.record(name, id="int") for name in ["shop.Placed", "shop.Cancelled"]]
+record_key = avro("shop.Key", avro_orders.record("shop.Key", id="int"))
+for number, name in enumerate(["Placed", "Cancelled"], 1001):
+    event = avro("shop." + name, events, as_json=lambda value: {name: value})
+    write("events", record_key({"id": number}), event(("shop." + name, {"id": 7})))
+
+# The id is not under the subject that Teralog sends.
+by_record = avro("shop.Placed", events[0], conf={"subject.name.strategy": record_subject_name_strategy})
+write("by-record", unframed("k"), by_record({"id": 7}))
 
 for message in protobuf_orders.TYPES:
     serializer, deserializer = ProtobufSerializer(message, registry), ProtobufDeserializer(message)
@@ -84,10 +107,18 @@ for message in protobuf_orders.TYPES:
     for _ in range(60):
         write("protobuf", long_key(signed(64)), part(protobuf_orders.fill(message())))
 
-# Java's serializer registers text, for which Apicurio returns a damaged descriptor or, with this package, status 500.
-for package in ["shop", "shop.v2"]:
-    number = registry.register_schema(package, Schema(f'syntax = "proto3"; package {package}; message M {{ int32 n = 1; }}', "PROTOBUF"))
-    write("protobuf", long_key(42), undecodable(f"\0\0\0\0{number:c}\0\x08\x01"))
+# Java's serializer registers text. The registry returns that text, with references to the files that it imports.
+references = []
+for name, messages in {"money": [], "item": [protobuf_orders.item.Item], "order": protobuf_orders.TYPES[:3]}.items():
+    source = Path(__file__).with_name("shop").joinpath(name + ".proto").read_text()
+    number = registry.register_schema("text-" + name, Schema(source, "PROTOBUF", references))
+    references = [SchemaReference(f"shop/{name}.proto", "text-" + name, 1)]
+    for index, message in enumerate(messages):
+        frame = b"\0" + number.to_bytes(4, "big") + (bytes([2, 2 * index]) if index else b"\0")
+        serialize, deserialize = lambda value, _: frame + value.SerializeToString(), ProtobufDeserializer(message)
+        part = framed("PROTOBUF", message.DESCRIPTOR.full_name, serialize, deserialize, protobuf_orders.as_json)
+        for _ in range(60):
+            write("proto-text", unframed("k"), part(protobuf_orders.fill(message())))
 
 draft = {"$schema": "http://json-schema.org/draft-07/schema#", "type": "object"}
 customer = schema("JSON", draft | {"title": "Customer", "properties": {"name": {"type": "string"}}}, {})
