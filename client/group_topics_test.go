@@ -38,7 +38,7 @@ func TestRedriveIntoARecreatedTopic(t *testing.T) {
 		topics, err := r.c.DescribeTopics(r.ctx, "t")
 		r.ok(err)
 		r.ok(r.c.DeleteTopic(r.ctx, topics[0].ID))
-		redrive(client.RedriveResult{Held: 20})
+		redrive(client.RedriveResult{Held: 20, Orphaned: 20})
 		r.createTopic("t", 2)
 		redrive(client.RedriveResult{Moved: 20})
 

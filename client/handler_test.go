@@ -227,7 +227,7 @@ func TestDeadLettersAreExact(t *testing.T) {
 			return errDeclined
 		}
 		o := client.HandlerOptions{GroupOptions: untilEnd(), Retry: client.RetryPolicy{Mode: client.RetryDelayed, Delays: []time.Duration{time.Millisecond}}}
-		for _, want := range []client.RedriveResult{{Moved: 5}, {Held: 5}} {
+		for _, want := range []client.RedriveResult{{Moved: 5}, {Held: 5, AtLimit: 5}} {
 			r.ok(r.c.Handle(r.ctx, o, check))
 			for _, l := range r.deadLetters() {
 				check(r.ctx, l.Delivery)

@@ -210,3 +210,25 @@ func TestCancelledDelaysAndDiscardedLettersLeaveTheFiles(t *testing.T) {
 		r.want(client.Start(), 0, 2)
 	})
 }
+
+func TestCancelledRecordLeavesItsDelayTopic(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLogRig(t, 3, purgeWithin(2*time.Minute))
+			r.ok(r.create())
+			_, err := r.c.CreateTopic(t.Context(), client.TopicSpec{Name: "later", Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "t"}}})
+			r.ok(err)
+			_, err = r.p.Produce(t.Context(), client.Record{Topic: "later", Key: []byte("k"), Value: []byte(secret), Headers: []wire.Header{{Key: []byte("delay"), Value: []byte("3d")}}})
+			r.ok(err)
+			if n, err := r.c.CancelDelaysByKey(t.Context(), "t", []byte("k")); n != 1 || err != nil {
+				t.Fatalf("cancelled %d: %v", n, err)
+			}
+			for n := 1; n <= 3 && restart; n++ {
+				r.Stop(n)
+				r.Restart(n)
+			}
+			time.Sleep(2 * time.Minute)
+			r.wantHolders(0)
+		})
+	}
+}

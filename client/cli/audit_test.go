@@ -214,6 +214,9 @@ func TestAuditLs(t *testing.T) {
 	s.run("dlq discard pay --yes", "")
 	has("audit ls -o jsonl --action dlq", `"outcome":"requested"`, `"outcome":"ok"`)
 	has("audit ls -o jsonl --action write --resource orders --start 3", "delayed records", `"origins":"orders"`)
+	s.try("consume orders -g fix --until-end --exec 'exit 1'", strings.NewReader(""))
+	s.run("dlq redrive fix --yes --filter offset=0 --exec 'echo corrected'", "")
+	has("audit ls -o jsonl --action dlq.redrive", "to be edited", "; 1 edited")
 	s.fails("audit ls --offset 7", "", exitUsage, "PARTITION:OFFSET")
 	s.fails("audit ls --follow --until 1h", "", exitUsage, "exclude")
 

@@ -66,6 +66,22 @@ func (h promptHook) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+func TestRedriveFailsIfItDoesLessThanWasConfirmed(t *testing.T) {
+	s := newShell(t)
+	s.run("topic create t", "")
+	s.run("produce t", "a\nb\nc\n")
+	s.fails("consume t -g g -e --exec false", "", exitPartly, "dead letters")
+	user, terminal := openTerminal(t)
+	var out strings.Builder
+	err := DLQ(t.Context(), split("redrive g"), terminal, &out, promptHook{func() {
+		s.run("dlq discard g --filter value=b --yes", "")
+		io.WriteString(user, "g\n")
+	}})
+	if out.String() != "2 redriven, 0 left\n" || err == nil || !strings.Contains(err.Error(), "1 of the confirmed letters were redriven or discarded by someone else") {
+		t.Errorf("got %q and %v", &out, err)
+	}
+}
+
 func TestDiscardSparesLettersThatItDidNotShow(t *testing.T) {
 	s := newShell(t)
 	s.run("topic create t", "")

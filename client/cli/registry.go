@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/cli/flagset"
@@ -20,7 +19,6 @@ import (
 
 const (
 	registryFlag     = "schema-registry"
-	registryPatience = 5 * time.Second
 	maxWarnedReasons = 20
 )
 
@@ -87,7 +85,7 @@ func (d *recordDecoder) open(ctx context.Context, f *flags) error {
 	if err := s.CheckFiles(read); err != nil {
 		return usageError("%w", err)
 	}
-	d.registry = schemaregistry.New(schemaregistry.Config{Settings: s, ReadFile: read, Dialer: cmp.Or[wire.Dialer](dialer, &net.Dialer{}), Patience: registryPatience})
+	d.registry = schemaregistry.New(schemaregistry.Config{Settings: s, ReadFile: read, Dialer: cmp.Or[wire.Dialer](dialer, &net.Dialer{})})
 	d.decoder, d.notes, d.warned = d.registry.Decoder(ctx, schemaregistry.Budget{}), f.notes, map[string]bool{}
 	return nil
 }

@@ -60,6 +60,8 @@ func TestConsumerProtocol(t *testing.T) {
 		c.expect(fetch("m", byID[int32]([16]byte{1}, 0)).Topics[0].Partitions[0].Code, protocol.UnknownTopicID)
 		c.expect(fetch("other", nil).Code, protocol.UnknownMemberID)
 
+		progress := &protocol.OffsetCommitRequest{Group: wire.DeadLetterTopic("g"), Generation: -1, Topics: byID(id, protocol.Commit{Offset: 1})} // as of a redrive
+		c.expect(call[protocol.OffsetCommitResponse](c, protocol.OffsetCommit, progress).Topics[0].Partitions[0].Code, protocol.OK)
 		for kind, want := range map[string]string{"Consumer": "[{g consumer Stable consumer}]", "classic": "[]"} {
 			c.expect(call[protocol.ListGroupsResponse](c, protocol.ListGroups, &protocol.ListGroupsRequest{Types: []string{kind}}).Groups, want)
 		}

@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/internal/schema/schemaregistry/registrytest"
@@ -110,7 +109,7 @@ func TestRefusedConditions(t *testing.T) {
 func newDecoder(t *testing.T, fake *registrytest.Fake) *schemaregistry.Decoder {
 	server := httptest.NewServer(fake)
 	t.Cleanup(server.Close)
-	registry := schemaregistry.New(schemaregistry.Config{URL: server.URL, Dialer: new(net.Dialer), Patience: time.Hour})
+	registry := schemaregistry.New(schemaregistry.Config{URL: server.URL, Dialer: new(net.Dialer)})
 	t.Cleanup(registry.Close)
 	return registry.Decoder(t.Context(), schemaregistry.Budget{})
 }

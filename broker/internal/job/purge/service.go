@@ -44,6 +44,7 @@ type Service struct {
 	targets   map[wire.PartitionID]target // at most one for each local replica
 	announced int64                       // the version of the marks in announceTrims
 	nextRound time.Duration
+	delays    delayTopics
 	nextList  time.Duration // of the quarantines
 }
 
@@ -121,7 +122,7 @@ func (s *Service) announceTrims(image *coord.Image) {
 	}
 }
 
-// beginRound makes every mark due, and returns deletions of those whose topic is gone.
+// beginRound makes every mark and the start of each delay topic due, and returns deletions of those whose topic is gone.
 // It checks finished replicas again, since a repair or a move may have copied old bytes.
 func (s *Service) beginRound(image *coord.Image, now time.Duration) (garbage []coord.Op) {
 	maps.DeleteFunc(s.targets, func(id wire.PartitionID, _ target) bool { return s.Set.Replica(id) == nil })
@@ -131,6 +132,11 @@ func (s *Service) beginRound(image *coord.Image, now time.Duration) (garbage []c
 		} else if p := s.Set.Replica(id); p != nil && s.Interval > 0 {
 			// A log that lost records, or was rewound, may start below an old mark.
 			s.aim(id, min(markOf(item), p.View().Start), now)
+		}
+	}
+	for id := range s.delays.partitions(image) {
+		if p := s.Set.Replica(id); p != nil && s.Interval > 0 {
+			s.aim(id, p.View().Start, now)
 		}
 	}
 	return garbage
