@@ -220,6 +220,7 @@ func TestCancelledRecordLeavesItsDelayTopic(t *testing.T) {
 			r.ok(err)
 			_, err = r.p.Produce(t.Context(), client.Record{Topic: "later", Key: []byte("k"), Value: []byte(secret), Headers: []wire.Header{{Key: []byte("delay"), Value: []byte("3d")}}})
 			r.ok(err)
+			time.Sleep(5 * time.Second) // until it is pending
 			if n, err := r.c.CancelDelaysByKey(t.Context(), "t", []byte("k")); n != 1 || err != nil {
 				t.Fatalf("cancelled %d: %v", n, err)
 			}

@@ -40,20 +40,21 @@ func TestCSVAsSpreadsheetsSaveIt(t *testing.T) {
 		wide += string([]byte{byte(unit), byte(unit >> 8)})
 	}
 	for name, text := range map[string]string{
-		"clean":           clean,
-		"byte order mark": "\uFEFF" + clean,
-		"CRLF":            strings.ReplaceAll(clean, "\n", "\r\n"),
-		"CR":              strings.ReplaceAll(clean, "\n", "\r"),
-		"no last LF":      strings.TrimSuffix(clean, "\n"),
-		"semicolons":      separated(";"),
-		"named separator": "sep=|\n" + separated("|"),
-		"Unicode text":    wide,
-		"empty rows":      "\n,,\n" + strings.Replace(clean, "12.30\n", "12.30\n\n , ,\n", 1) + ",,\n\n",
-		"title":           "Corrections\n\n" + clean,
-		"padded title":    "\"Corrections, March\";;\n;;\n" + separated(";"),
-		"empty columns":   strings.NewReplacer("total\n", "total,,\n", "30\n", "30,,\n").Replace(clean),
-		"spaced heading":  strings.Replace(clean, "order,note,", " order , note,", 1),
-		"joined files":    strings.Replace(clean, "o-2", "\uFEFForder,note,total\no-2", 1),
+		"clean":             clean,
+		"byte order mark":   "\uFEFF" + clean,
+		"CRLF":              strings.ReplaceAll(clean, "\n", "\r\n"),
+		"CR":                strings.ReplaceAll(clean, "\n", "\r"),
+		"no last LF":        strings.TrimSuffix(clean, "\n"),
+		"semicolons":        separated(";"),
+		"named separator":   "sep=|\n" + separated("|"),
+		"Unicode text":      wide,
+		"empty rows":        "\n,,\n" + strings.Replace(clean, "12.30\n", "12.30\n\n , ,\n", 1) + ",,\n\n",
+		"title":             "Corrections\n\n" + clean,
+		"padded title":      "\"Corrections, March\";;\n;;\n" + separated(";"),
+		"empty columns":     strings.NewReplacer("total\n", "total,,\n", "30\n", "30,,\n").Replace(clean),
+		"spaced heading":    strings.Replace(clean, "order,note,", " order , note,", 1),
+		"typed with spaces": strings.ReplaceAll(separated(", "), "a,  b", "a, b"),
+		"joined files":      strings.Replace(clean, "o-2", "\uFEFForder,note,total\no-2", 1),
 	} {
 		if got := readCSV(text, "order"); got != want {
 			t.Errorf("%s: got\n%s", name, got)

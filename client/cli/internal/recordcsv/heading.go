@@ -23,9 +23,10 @@ type sample struct {
 }
 
 type sampleRow struct {
-	line  int64
-	cells []string // without the spaces around them; nil if the row is broken
-	err   error
+	line   int64
+	cells  []string // without the spaces around them; nil if the row is broken
+	err    error
+	spaced bool // a space follows each separator
 }
 
 func newSample(lines []line, separator rune, keyColumn string) sample {
@@ -35,10 +36,12 @@ func newSample(lines []line, separator rune, keyColumn string) sample {
 		if _, isRow := errors.AsType[RowError](err); err != nil && !isRow {
 			break
 		}
+		spaced := len(cells) > 1 && separator != '\t'
 		for i := range cells {
+			spaced = spaced && (i == 0 || strings.HasPrefix(cells[i], " "))
 			cells[i] = strings.TrimSpace(cells[i])
 		}
-		s.rows = append(s.rows, sampleRow{number, cells, err})
+		s.rows = append(s.rows, sampleRow{number, cells, err, spaced})
 	}
 	s.heading = slices.IndexFunc(s.rows, func(r sampleRow) bool {
 		return keyColumn != "" && slices.Contains(r.cells, keyColumn) && (countFilled(r.cells) > 1 || !s.isWide())

@@ -89,6 +89,7 @@ func (r *Reader) readHeading() error {
 	for range best.heading + 1 {
 		_, r.line, _ = r.rows.next() // the sample has read them before
 	}
+	r.rows.csv.TrimLeadingSpace = best.rows[best.heading].spaced
 	if best.heading > 0 {
 		fmt.Fprintf(r.Notes, "the heading is on line %d; what is above it is not sent\n", r.line)
 	}
