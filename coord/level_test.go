@@ -2,10 +2,16 @@ package coord
 
 import (
 	"bytes"
+	"errors"
+	"log/slog"
+	"syscall"
 	"testing"
 
 	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
+	"github.com/teralog/teralog/storage"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -71,5 +77,37 @@ func TestRaiseLevelOfRunningCluster(t *testing.T) {
 	voter := s.Broker(1)
 	if s.do(RaiseLevel{MaxLevel}); s.Level() != MaxLevel || s.Broker(1) != voter {
 		t.Fatalf("level %d, and the voter's registration is now %+v", s.Level(), s.Broker(1))
+	}
+}
+
+// A founder that has never registered has no binary to ask about.
+func TestUnregisteredFounderBlocksNoRaise(t *testing.T) {
+	d := someImage(t).edit()
+	if err := d.replay(d.version+1, entry{{records: []record{levelRaised{feature.MinLevel, nodes{7}}}}}); err != nil {
+		t.Fatal(err)
+	}
+	s := &scene{t: t, Image: &d.Image, env: testEnv()}
+	if b := s.Broker(7); b == nil || b.Epoch != 0 {
+		t.Fatalf("the founder is %+v", b)
+	}
+	s.do(RaiseLevel{MaxLevel})
+}
+
+func TestSnapshotIsNotStagedUnlessTheLevelIsRaised(t *testing.T) {
+	disk := vfs.NewMemFS(1)
+	dir, err := storage.OpenDir(disk, dataDir, storage.DirOptions{Node: 7, Boot: "a", Format: true, Reserve: -1, NewID: func() wire.UUID { return wire.UUID{1} }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	store, err := OpenStore(dir, raft.Peer{ID: 7, Incarnation: raft.UUID(dir.ID())}, slog.New(slog.DiscardHandler), mem.Now{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := oldScene(t, feature.MinLevel)
+	s.restart(7, true)
+	s.do(RaiseLevel{MaxLevel})
+	disk.Fail(vfs.OpWrite, 1, syscall.EIO)
+	if err := store.Stage(raft.Snapshot{Index: 1, Term: 1}, 0, state(s.Image)); !errors.Is(err, syscall.EIO) {
+		t.Errorf("got %v at level %d", err, dir.Level())
 	}
 }
