@@ -116,7 +116,7 @@ var apis = [...]apiRow{
 	38:                 {"ResolveTxn", 0, 0, nil, nil, 1},
 	APISchedule:        {"Schedule", 0, 0, fresh[ScheduleRequest], fresh[ScheduleResponse], 4},
 	APICancelDelay:     {"CancelDelay", 0, 0, fresh[CancelDelayRequest], fresh[CancelDelayResponse], 1},
-	APIListDelays:      {"ListDelays", 0, 2, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 4},
+	APIListDelays:      {"ListDelays", 0, 3, fresh[ListDelaysRequest], fresh[ListDelaysResponse], 4},
 	42:                 {"Release", 0, 1, nil, nil, 1},
 	APIDescribeCluster: {"DescribeCluster", 0, 2, fresh[DescribeClusterRequest], fresh[DescribeClusterResponse], 1},
 	APIListPartitions:  {"ListPartitions", 0, 1, fresh[ListPartitionsRequest], fresh[ListPartitionsResponse], 2},

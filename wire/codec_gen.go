@@ -1680,6 +1680,9 @@ func (m *ListDelaysRequest) AppendTo(dst []byte, v Version) []byte {
 	if v >= 2 {
 		dst = AppendBool(dst, m.Whole)
 	}
+	if v >= 3 {
+		dst = m.After.append(dst)
+	}
 	return dst
 }
 
@@ -1697,6 +1700,10 @@ func (m *ListDelaysRequest) Decode(r *Reader, v Version) {
 	m.Whole = false
 	if v >= 2 {
 		m.Whole = r.Bool()
+	}
+	m.After = DelayID{}
+	if v >= 3 {
+		m.After.decode(r)
 	}
 	m.check(r)
 }
@@ -1721,6 +1728,9 @@ func (m *ListDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 	}
 	if v >= 2 {
 		dst = AppendBool(dst, m.Whole)
+	}
+	if v >= 3 {
+		dst = AppendBool(dst, m.Paged)
 	}
 	return dst
 }
@@ -1747,6 +1757,10 @@ func (m *ListDelaysResponse) Decode(r *Reader, v Version) {
 	m.Whole = false
 	if v >= 2 {
 		m.Whole = r.Bool()
+	}
+	m.Paged = false
+	if v >= 3 {
+		m.Paged = r.Bool()
 	}
 }
 

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -30,6 +31,12 @@ func (id DelayID) String() string {
 		b = strconv.AppendUint(append(b, '-'), n, 36)
 	}
 	return string(b[1:])
+}
+
+// Compare orders records by their due times, and those of one target as they are released.
+func (id DelayID) Compare(other DelayID) int {
+	return cmp.Or(cmp.Compare(id.Due, other.Due), cmp.Compare(id.Serial, other.Serial),
+		cmp.Compare(id.Target.Topic, other.Target.Topic), cmp.Compare(id.Target.Partition, other.Target.Partition))
 }
 
 // ParseDelayID reads the result of DelayID.String.
@@ -99,9 +106,10 @@ type CancelDelayResponse struct{}
 
 // ListDelaysRequest asks one coordinator shard what is pending.
 //
-//wire:api 41 versions=0-2 memory=4
+//wire:api 41 versions=0-3 memory=4
 //wire:since 1 Search From
 //wire:since 2 Whole
+//wire:since 3 After
 //wire:default Search nil
 //wire:custom Search (as the filter of Fetch)
 type ListDelaysRequest struct {
@@ -114,6 +122,8 @@ type ListDelaysRequest struct {
 	Search *Filter
 	From   Offset // 0, or the Next of the previous response
 	Whole  bool   // a search, also without a condition, for records that are not cut
+
+	After DelayID // Records are those that follow it, by DelayID.Compare; it need not be pending
 }
 
 func appendSearch(dst []byte, f *Filter) []byte {
@@ -143,6 +153,7 @@ func (m *ListDelaysRequest) check(r *Reader) {
 //
 //wire:since 1 Matches Next End Unreadable
 //wire:since 2 Matches[].Headers Whole
+//wire:since 3 Paged
 type ListDelaysResponse struct {
 	Targets []DelayTarget
 	Records []PendingRecord
@@ -153,6 +164,8 @@ type ListDelaysResponse struct {
 	Next, End  Offset // in the shard's log
 	Unreadable int64  // records that were skipped because of damage
 	Whole      bool   // as in the request, unless the broker is too old for that
+
+	Paged bool // Records are the first that follow After; false if the broker is too old, or After is too far in
 }
 
 // A DelayMatch is a delayed record that a search has found.

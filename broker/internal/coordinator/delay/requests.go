@@ -149,35 +149,46 @@ func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		resp.Targets, pages = append(resp.Targets, d), append(pages, t.pages...)
 	}
 	if req.Limit > 0 {
-		resp.Records = m.earliest(pages, int(req.Limit))
+		resp.Records, resp.Paged = m.earliest(pages, req.After, int(req.Limit))
 	}
 	return resp
 }
 
-// earliest describes the first n pending records of the readable pages.
-func (m *machine) earliest(pages []*page, n int) (found []wire.PendingRecord) {
-	slices.SortFunc(pages, func(a, b *page) int { return a.head.compare(b.head) })
+// earliest describes the first n pending records of the readable pages that follow after.
+// It gives up once it has read wire.MaxListedDelays pages that begin before that.
+func (m *machine) earliest(pages []*page, after wire.DelayID, n int) (found []wire.PendingRecord, complete bool) {
+	id := func(p *page, r rank) wire.DelayID {
+		return wire.DelayID{Target: p.target.id, Due: r.due, Serial: r.serial}
+	}
+	place := func(id wire.DelayID) int {
+		i, _ := slices.BinarySearchFunc(found, id, func(f wire.PendingRecord, id wire.DelayID) int { return f.ID.Compare(id) })
+		return i
+	}
+	pages = slices.DeleteFunc(pages, func(p *page) bool { return id(p, p.last).Compare(after) <= 0 })
+	slices.SortFunc(pages, func(a, b *page) int { return id(a, a.head).Compare(id(b, b.head)) })
 	var rec wire.Record
-	for _, p := range pages {
-		place := func(r rank) int {
-			i, _ := slices.BinarySearchFunc(found, r, func(f wire.PendingRecord, r rank) int { return rank{f.ID.Due, f.ID.Serial}.compare(r) })
-			return i
-		}
-		if place(p.head) == n {
+	for read, p := range pages {
+		if place(id(p, p.head)) == n {
 			break
+		}
+		if read == wire.MaxListedDelays && id(p, p.head).Compare(after) <= 0 {
+			return found, false
 		}
 		if m.load(p) != nil {
 			continue
 		}
 		for _, e := range p.pending(nil) {
-			i := place(e.rank)
+			if id(p, e.rank).Compare(after) <= 0 {
+				continue
+			}
+			i := place(id(p, e.rank))
 			if i == n {
 				break
 			}
 			e.decode(&rec)
-			found = slices.Insert(found[:min(len(found), n-1)], i, wire.PendingRecord{ID: wire.DelayID{Target: p.target.id, Due: e.due, Serial: e.serial},
+			found = slices.Insert(found[:min(len(found), n-1)], i, wire.PendingRecord{ID: id(p, e.rank),
 				Key: bytes.Clone(rec.Key[:min(len(rec.Key), listedKeyBytes)]), ValueBytes: uint32(len(rec.Value))})
 		}
 	}
-	return found
+	return found, true
 }
