@@ -103,4 +103,7 @@ func checkPartition(t *coord.Topic, p int32) error {
 	return nil
 }
 
-func formatTime(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+// formatTime writes a time as the console does, in a form that requests take.
+func formatTime(millis int64) string {
+	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000 UTC")
+}

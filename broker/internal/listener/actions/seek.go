@@ -64,7 +64,12 @@ func planSeek(r *request) (*plan, error) {
 	if share {
 		p.warnings = append(p.warnings, seek.ShareWarning)
 	}
-	p.summary = fmt.Sprintf("Move %s of the group %q, to repeat %s and skip %d.", counted(len(moves), "offset"), body.Group, counted(int64(repeats), "record"), skips)
+	var when string
+	if len(targets) > 0 && targets[0].Place.Kind == seek.AtTime {
+		p.result["time"] = targets[0].Place.N
+		when = " to " + formatTime(targets[0].Place.N)
+	}
+	p.summary = fmt.Sprintf("Move %s of the group %q%s, to repeat %s and skip %d.", counted(len(moves), "offset"), body.Group, when, counted(int64(repeats), "record"), skips)
 	p.confirm, p.apply = exact, func() error { return seek.Apply(r.ctx, r.client.Client, body.Group, moves) }
 	return p, nil
 }

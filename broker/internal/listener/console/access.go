@@ -7,7 +7,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// An AccessPage holds the first users and ACLs that match.
+// An AccessPage holds a page of the users that match, and one of the ACLs.
 type AccessPage struct {
 	Enforced  bool        `json:"enforced"` // this broker requires logins
 	Users     []shownUser `json:"users"`
@@ -53,6 +53,6 @@ func (b *Broker) listAccess(q *Query) (any, error) {
 	}
 	slices.SortStableFunc(page.ACLs, func(a, b shownACL) int { return cmp.Compare(a.Principal, b.Principal) })
 	page.UserCount, page.ACLCount = len(page.Users), len(page.ACLs)
-	page.Users, page.ACLs = page.Users[:min(page.UserCount, maxRows)], page.ACLs[:min(page.ACLCount, maxRows)]
+	page.Users, page.ACLs = pageOf(q, page.Users, maxRows), pageOf(q, page.ACLs, maxRows)
 	return page, nil
 }

@@ -70,7 +70,7 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/overview", Serve: b.overview},
 		{Path: "/api/session", Serve: func(q *Query) (any, error) { return b.session(q), nil }},
 		{Path: "/api/health", Serve: b.health},
-		{Path: "/api/brokers", Serve: func(q *Query) (any, error) { return q.ops.Brokers() }},
+		{Path: "/api/brokers", Serve: b.listBrokers},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation", "filter"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
@@ -87,15 +87,15 @@ func (b *Broker) Routes() []Route {
 
 func (b *Broker) featureRoutes() []Route {
 	return slices.Concat(b.lookupRoutes(), b.groupRoutes(), []Route{
-		{Path: "/api/delays", Params: []string{"topic", "key", "encoding"}, Page: "delays", Serve: b.listDelays},
-		{Path: "/api/transactions", Page: "transactions", Serve: b.listTxns},
+		{Path: "/api/delays", Params: []string{"topic", "key", "encoding", "after"}, Page: "delays", Serve: b.listDelays},
+		{Path: "/api/transactions", Params: []string{"find", "skip"}, Page: "transactions", Serve: b.listTxns},
 		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
 		{Path: "/api/mirrors", Page: "mirrors", Serve: b.listMirrors},
 		{Path: "/api/cluster", Page: "cluster", Serve: func(q *Query) (any, error) { return q.ops.Cluster() }},
 	}, b.Features, []Route{
 		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
 		{Path: "/api/backups", Serve: b.listBackups},
-		{Path: "/api/access", Params: []string{"find"}, Page: "access", Serve: b.listAccess},
+		{Path: "/api/access", Params: []string{"find", "skip"}, Page: "access", Serve: b.listAccess},
 		{Path: "/api/audit", Params: []string{"find", "before", "limit"}, Page: "audit", Serve: b.listAudit},
 	})
 }

@@ -15,11 +15,12 @@ const (
 	listedKeyBytes = 128 // as in wire.PendingRecord
 )
 
-// A DelayPage lists the delayed records that are due first, and sums for each topic.
+// A DelayPage lists delayed records by due time, and sums for each topic.
 type DelayPage struct {
 	Topics     []*delayTopic `json:"topics"`
-	Records    []shownDelay  `json:"records"`    // only of topics that the caller may read
-	Incomplete bool          `json:"incomplete"` // a coordinator did not respond
+	Records    []shownDelay  `json:"records"`        // only of topics that the caller may read
+	Incomplete bool          `json:"incomplete"`     // a coordinator did not respond, or could not page
+	Next       string        `json:"next,omitempty"` // the parameter after of the next page
 }
 
 type delayTopic struct {
@@ -42,7 +43,15 @@ type shownDelay struct {
 
 func (b *Broker) listDelays(q *Query) (any, error) {
 	if q.values.Has("key") {
+		if q.values.Has("after") {
+			q.fail("key and after exclude each other; /api/lookup/delays lists all records of a key")
+		}
 		return b.withLookup(q, listDelaysByKey)
+	}
+	after, err := wire.ParseDelayID(cmp.Or(q.Text("after"), wire.DelayID{}.String()))
+	if err != nil {
+		q.fail("after: %v", err)
+		return nil, q.err
 	}
 	var only wire.TopicID
 	if q.Text("topic") != "" {
@@ -59,17 +68,30 @@ func (b *Broker) listDelays(q *Query) (any, error) {
 	}
 	responses := make([]wire.ListDelaysResponse, len(shards.States))
 	errs := task.Parallel(len(responses), func(i int) error {
-		req := &wire.ListDelaysRequest{Shard: int32(i), Topic: only, Limit: maxShownDelays}
+		req := &wire.ListDelaysRequest{Shard: int32(i), Topic: only, Limit: maxShownDelays + 1, After: after}
 		return b.ask(q, shards.States[i].Leader, req, &responses[i])
 	})
-	for i, err := range errs {
-		page.Incomplete = page.Incomplete || err != nil
-		page.addTargets(image, responses[i].Targets)
-		page.addRecords(image, q.decoder, responses[i].Records, b.recordsHidden(q.request) == "")
+	page.Incomplete = cmp.Or(errs...) != nil
+	for _, resp := range responses {
+		page.addTargets(image, resp.Targets)
 	}
-	slices.SortStableFunc(page.Records, func(a, b shownDelay) int { return cmp.Compare(a.Due, b.Due) })
-	page.Records = page.Records[:min(len(page.Records), maxShownDelays)]
+	page.addRecords(image, q.decoder, page.merge(responses, after), q.ShowsRecords)
 	return page, nil
+}
+
+// merge returns the page's records. A coordinator that cannot page may send its first ones instead.
+func (page *DelayPage) merge(responses []wire.ListDelaysResponse, after wire.DelayID) (all []wire.PendingRecord) {
+	for _, resp := range responses {
+		page.Incomplete = page.Incomplete || after != wire.DelayID{} && !resp.Paged
+		all = append(all, resp.Records...)
+	}
+	all = slices.DeleteFunc(all, func(r wire.PendingRecord) bool { return r.ID.Compare(after) <= 0 })
+	slices.SortFunc(all, func(a, b wire.PendingRecord) int { return a.ID.Compare(b.ID) })
+	if len(all) > maxShownDelays {
+		all = all[:maxShownDelays]
+		page.Next = all[maxShownDelays-1].ID.String()
+	}
+	return all
 }
 
 func (page *DelayPage) addTargets(image *coord.Image, targets []wire.DelayTarget) {

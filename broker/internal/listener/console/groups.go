@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -17,7 +18,7 @@ const (
 	maxGroupPartitions = 200
 )
 
-// A GroupList holds the first groups whose names match.
+// A GroupList holds a page of the groups whose names match.
 type GroupList struct {
 	Groups     []Group `json:"groups"`
 	Total      int     `json:"total"`
@@ -42,7 +43,7 @@ type Group struct {
 	LagComplete bool `json:"lag_complete"`
 }
 
-// A GroupPage shows one group, with the partitions that lag most.
+// A GroupPage shows one group, with a page of the partitions that match, the greatest lag first.
 type GroupPage struct {
 	Group
 	PartitionCount int              `json:"partition_count"`
@@ -56,6 +57,7 @@ type GroupPage struct {
 	Waiting  []manageapi.WaitingKey   `json:"waiting,omitempty"`  // those that have waited longest
 	Reasons  []groupwhy.Reason        `json:"reasons,omitempty"`
 
+	WaitingKeys     int64  `json:"waiting_keys,omitempty"`      // all of them
 	DeadLetterTopic string `json:"dead_letter_topic,omitempty"` // with Waiting; its letters have the keys
 }
 
@@ -93,8 +95,8 @@ type lagSample struct {
 
 func (b *Broker) groupRoutes() []Route {
 	return []Route{
-		{Path: "/api/groups", Params: []string{"find"}, Page: "groups", Serve: b.listGroups},
-		{Path: "/api/group", Params: []string{"group"}, Serve: b.showGroup},
+		{Path: "/api/groups", Params: []string{"find", "skip"}, Page: "groups", Serve: b.listGroups},
+		{Path: "/api/group", Params: []string{"group", "find", "skip"}, Serve: b.showGroup},
 		{Path: "/api/topic-groups", Params: []string{"topic"}, Serve: b.listTopicGroups},
 		{Path: "/api/dead-letter-topics", Page: "dead-letters", Serve: b.listDeadLetterTopics},
 		{Path: "/api/dead-letters", Params: []string{"topic", "offset", "filter"}, Serve: b.listDeadLetters},
@@ -122,10 +124,10 @@ func (b *Broker) groupsFor(c ops.Call) (groups []Group, incomplete bool) {
 func (b *Broker) listGroups(q *Query) (any, error) {
 	all, incomplete := b.groupsFor(q.ops)
 	list := GroupList{Groups: slices.DeleteFunc(all, func(g Group) bool { return !q.finds(g.Name) }), Incomplete: incomplete}
-	list.Total, list.Groups = len(list.Groups), list.Groups[:min(len(list.Groups), maxGroupRows)]
+	list.Total, list.Groups = len(list.Groups), pageOf(q, list.Groups, maxGroupRows)
 	for i := 0; i < len(list.Groups) && q.Context().Err() == nil; i++ {
 		if d, err := b.describeGroup(q, list.Groups[i].Name); err == nil {
-			list.Groups[i] = b.groupPage(d).Group
+			list.Groups[i] = groupWithLag(d)
 		}
 	}
 	return list, nil
@@ -139,6 +141,13 @@ func groupRow(g wire.GroupSummary) Group {
 	return Group{Name: g.Name, Kind: kind, State: g.State.String(), MemberCount: g.MemberCount, Coordinator: g.Coordinator}
 }
 
+func groupWithLag(d *wire.GroupDescription) Group {
+	g := groupRow(d.GroupSummary)
+	lag, complete := d.Lag()
+	g.Lag, g.LagComplete = Lag(lag), complete
+	return g
+}
+
 func (b *Broker) showGroup(q *Query) (any, error) {
 	if err := wire.CheckGroupName(q.Text("group")); err != nil {
 		q.fail("%v", err)
@@ -148,7 +157,7 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	page := b.groupPage(d)
+	page := b.groupPage(q, d)
 	details, err := b.addDetails(q, page)
 	if err != nil {
 		return nil, err
@@ -173,6 +182,9 @@ func (b *Broker) addDetails(q *Query, page *GroupPage) (manageapi.Details, error
 	if len(page.Waiting) > 0 {
 		page.DeadLetterTopic = wire.DeadLetterTopic(page.Name)
 	}
+	for _, s := range details.Shares {
+		page.WaitingKeys += s.WaitingKeys
+	}
 	for i, p := range page.Partitions {
 		same := func(s manageapi.SharePartition) bool { return s.Partition == p.Partition && s.Topic == p.Topic }
 		if at := slices.IndexFunc(details.Shares, same); at >= 0 {
@@ -196,14 +208,16 @@ func (b *Broker) describeGroup(q *Query, name string) (*wire.GroupDescription, e
 	return &d.GroupDescription, err
 }
 
-func (b *Broker) groupPage(d *wire.GroupDescription) *GroupPage {
-	page := &GroupPage{Group: groupRow(d.GroupSummary), PartitionCount: len(d.Partitions), Now: b.Now().Wall}
-	lag, complete := d.Lag()
-	page.Lag, page.LagComplete = Lag(lag), complete
+func (b *Broker) groupPage(q *Query, d *wire.GroupDescription) *GroupPage {
+	page := &GroupPage{Group: groupWithLag(d), Now: b.Now().Wall}
 	slices.SortStableFunc(d.Partitions, func(a, b wire.GroupPartition) int {
 		return cmp.Or(cmp.Compare(b.Code, a.Code), cmp.Compare(b.Records, a.Records))
 	})
-	for _, p := range d.Partitions[:min(len(d.Partitions), maxGroupPartitions)] {
+	found := slices.DeleteFunc(slices.Clone(d.Partitions), func(p wire.GroupPartition) bool {
+		return !q.finds(fmt.Sprintf("%s/%d", p.Topic, p.ID.Partition), p.Member)
+	})
+	page.PartitionCount = len(found)
+	for _, p := range pageOf(q, found, maxGroupPartitions) {
 		page.Partitions = append(page.Partitions, groupPartition{p.Topic, p.ID.Partition, p.Member, p.Offset, p.Code.Error(), Lag(p.Lag), nil})
 	}
 	for _, m := range d.Members {

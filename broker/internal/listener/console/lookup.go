@@ -30,6 +30,7 @@ type LookupPage struct {
 	Indexed  bool    `json:"indexed"`          // the topic's settings index one of the conditions
 	Now      int64   `json:"now"`              // when the request began, in Unix milliseconds
 	From     int64   `json:"from,omitempty"`   // the start of the window, likewise
+	To       int64   `json:"to,omitempty"`     // its end
 	Framed   bool    `json:"framed,omitempty"` // the key is also searched for in the schema registry's framing
 
 	Waiting string `json:"waiting,omitempty"` // an open transaction that the look-up has to wait for
@@ -83,6 +84,9 @@ func (b *Broker) serveLookup(kind recordfilter.Kind, serve func(*lookup) error) 
 				return nil, err
 			}
 			l.page.From, l.page.Framed = max(l.from, 0), len(l.keys.forms) > 1
+			if l.to != noTo {
+				l.page.To = l.to
+			}
 			return &l.page, l.eachKey(serve)
 		})
 	}

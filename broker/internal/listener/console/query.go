@@ -106,9 +106,16 @@ func (q *Query) Flag(name string) bool {
 	return set
 }
 
-// finds reports whether one of the texts contains the parameter find.
+// finds reports whether one of the texts contains the parameter find, in any letter case.
 func (q *Query) finds(texts ...string) bool {
-	return slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(s, q.Text("find")) })
+	find := strings.ToLower(strings.TrimSpace(q.Text("find")))
+	return slices.ContainsFunc(texts, func(s string) bool { return strings.Contains(strings.ToLower(s), find) })
+}
+
+// pageOf returns up to size rows, after as many as the parameter skip says.
+func pageOf[T any](q *Query, rows []T, size int) []T {
+	rows = rows[min(int(q.Number("skip", 0, math.MaxInt32, 0)), len(rows)):]
+	return rows[:min(size, len(rows))]
 }
 
 // MaxBodyBytes bounds the body of an action.

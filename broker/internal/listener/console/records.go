@@ -44,6 +44,9 @@ type RecordPage struct {
 	Offline []node.OfflineReplica `json:"offline,omitempty"` // partitions that could not be searched
 	Waiting string                `json:"waiting,omitempty"` // an open transaction whose matches are left out
 
+	Time       int64 `json:"time,omitempty"`       // what the parameter time stands for, in Unix milliseconds
+	Unsearched int64 `json:"unsearched,omitempty"` // partitions that only a later page begins
+
 	Undecoded recordfilter.Undecided `json:"undecoded,omitzero"` // the records that are left out, since the conditions could not be evaluated
 }
 
@@ -97,6 +100,9 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 	}
 	s.selector, s.committed = q.filterParam(recordfilter.Stored), readsCommitted(q)
 	s.selector.Filter = append(patterns(q.Text("key"), q.Text("value"), q.Text("header")), s.selector.Filter...)
+	if s.origin.param == "time" {
+		s.page.Time = s.origin.value
+	}
 	var run func(*coord.Topic) error
 	if p := q.Text("partition"); p == "all" || p == "" && len(s.selector.Filter) > 0 {
 		cursor := parseCursor(q)

@@ -4,13 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/teralog/teralog/broker/internal/cluster/node"
 	"github.com/teralog/teralog/broker/internal/ops"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/schema/recordfilter"
@@ -26,8 +22,6 @@ const (
 	maxSearchTime   = 2 * time.Second
 	maxSearchErrors = 100 // damaged ranges and offline partitions
 	readBytes       = 1 << 20
-	// maxOpenPartitions keeps a cursor short enough for a URL.
-	maxOpenPartitions = 256
 )
 
 // errEnough stops a visit of records.
@@ -78,91 +72,6 @@ func (s *search) onePartition(t *coord.Topic, partition int64) error {
 	p.Partition, p.Start, p.Committed, p.From, p.To = r.ID.Partition, r.Start, r.End, min(from, to), max(from, to)
 	slices.SortFunc(p.Records, func(a, b Record) int { return cmp.Compare(a.Offset, b.Offset) })
 	return err
-}
-
-// A cursor is the progress of a search across partitions. Its text form is
-// next,partition:offset,partition:offset.
-type cursor struct {
-	next int64      // the first partition not yet begun
-	open []position // begun and unfinished
-}
-
-type position struct {
-	partition int64
-	offset    wire.Offset // -1: the search's origin
-}
-
-func parseCursor(q *Query) (c cursor) {
-	parts := strings.Split(cmp.Or(q.Text("resume"), "0"), ",")
-	number := func(s string) int64 {
-		n, err := strconv.ParseUint(s, 10, 63)
-		if err != nil || len(parts) > maxOpenPartitions+1 {
-			q.fail("resume must be the value from an earlier response")
-		}
-		return int64(n)
-	}
-	c.next = number(parts[0])
-	for _, part := range parts[1:] {
-		partition, offset, _ := strings.Cut(part, ":")
-		c.open = append(c.open, position{number(partition), wire.Offset(number(offset))})
-	}
-	return c
-}
-
-func (c cursor) String() string {
-	text := strconv.AppendInt(nil, c.next, 10)
-	for _, p := range c.open {
-		text = fmt.Appendf(text, ",%d:%d", p.partition, p.offset)
-	}
-	return string(text)
-}
-
-// allPartitions searches the partitions in turns, so that a large one does not
-// hide the others.
-func (s *search) allPartitions(t *coord.Topic, c cursor) error {
-	n := int64(len(t.Partitions))
-	if n == 1 {
-		return s.onePartition(t, 0)
-	}
-	for c.next < n || len(c.open) > 0 {
-		if s.done() {
-			s.page.Resume = c.String()
-			break
-		}
-		p := position{c.next, -1}
-		if c.next < n && len(c.open) < maxOpenPartitions {
-			c.next++
-		} else {
-			p, c.open = c.open[0], c.open[1:]
-		}
-		switch more, err := s.turn(t, &p); {
-		case errors.Is(err, wire.CodeBusy):
-			return err
-		case err != nil:
-			offline := node.OfflineReplica{Topic: t.Name, Partition: int32(p.partition), Why: err.Error()}
-			s.page.Offline = append(s.page.Offline, offline)
-		case more:
-			c.open = append(c.open, p)
-		}
-	}
-	slices.SortFunc(s.page.Records, func(a, b Record) int {
-		return cmp.Or(cmp.Compare(a.Time, b.Time), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
-	})
-	return nil
-}
-
-// turn advances p by one partition's share of the search.
-func (s *search) turn(t *coord.Topic, p *position) (more bool, err error) {
-	r, err := s.ops.OpenReader(t, p.partition)
-	if err == nil && p.offset < 0 {
-		p.offset, err = s.origin.resolve(r)
-	}
-	if err != nil {
-		return false, err
-	}
-	share := max(1, s.limit/len(t.Partitions))
-	p.offset, err = s.scan(r, min(max(p.offset, r.Start), r.End), min(s.limit, len(s.page.Records)+share), s.bytes+readBytes)
-	return s.remains(r, p.offset), err
 }
 
 func (s *search) remains(r *ops.Reader, at wire.Offset) bool {

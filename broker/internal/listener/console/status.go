@@ -37,6 +37,32 @@ func (b *Broker) health(q *Query) (any, error) {
 	return h, nil
 }
 
+// brokerList is the response of /api/brokers. Its counts include internal partitions.
+type brokerList struct {
+	ops.Brokers
+	Unreadable int `json:"unreadable"` // partitions without a leader that responds
+	Unwritable int `json:"unwritable"` // those, and partitions where writes with acks=all fail or wait
+}
+
+// listBrokers goes by the brokers that respond, since the metadata learns of a failure
+// late, and never without a controller.
+func (b *Broker) listBrokers(q *Query) (any, error) {
+	all, err := q.ops.Brokers()
+	list, image := brokerList{Brokers: all}, b.Image()
+	silent := func(node wire.NodeID) bool { return node == wire.NoNode || slices.Contains(all.Missing, node) }
+	for t := range image.AllTopics() {
+		for _, p := range t.States {
+			if silent(p.Leader) {
+				list.Unreadable++
+			}
+			if silent(p.Leader) || slices.ContainsFunc(p.ISR, silent) || !image.CanCommit(t, p, p.ISR) {
+				list.Unwritable++
+			}
+		}
+	}
+	return list, err
+}
+
 // listClients measures for two seconds.
 func (b *Broker) listClients(q *Query) (any, error) {
 	var resp wire.ManageResponse

@@ -27,9 +27,7 @@ func (b *Broker) listTopicGroups(q *Query) (any, error) {
 			continue
 		}
 		if d.Partitions = slices.DeleteFunc(d.Partitions, func(p wire.GroupPartition) bool { return p.ID.Topic != t.ID }); len(d.Partitions) > 0 {
-			lag, complete := d.Lag()
-			g.Lag, g.LagComplete = Lag(lag), complete
-			list.Groups = append(list.Groups, g)
+			list.Groups = append(list.Groups, groupWithLag(d))
 		}
 	}
 	list.Total = len(list.Groups)

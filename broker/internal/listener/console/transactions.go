@@ -52,8 +52,9 @@ func (b *Broker) listTxns(q *Query) (any, error) {
 	all, incomplete := b.openTxns(q)
 	page := txnPage{Transactions: []shownTxn{}, Incomplete: incomplete}
 	slices.SortFunc(all, func(a, b wire.TxnDescription) int { return cmp.Compare(b.AgeMillis, a.AgeMillis) })
+	all = slices.DeleteFunc(all, func(d wire.TxnDescription) bool { return !q.finds(d.Producer.TxnID) })
 	page.Total = len(all)
-	for _, d := range all[:min(len(all), maxShownTxns)] {
+	for _, d := range pageOf(q, all, maxShownTxns) {
 		page.Transactions = append(page.Transactions, b.showTxn(d))
 	}
 	return page, nil
