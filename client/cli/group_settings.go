@@ -5,24 +5,29 @@ import (
 	"io"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/rules/groupchange"
 )
 
 const groupAlterHelp = `Usage: teralog group alter GROUP [flags]
 
 Changes the settings of a queue, which Kafka calls a share group, or of a group with
 Kafka's consumer protocol. The group need not exist yet.
-` + "`teralog group settings GROUP`" + ` lists the settings.
+` + "`teralog group settings GROUP`" + ` lists the settings. If a change of share.order releases
+records that wait for their key, the command says so, and asks at a terminal.
 
   teralog group alter jobs -c share.order=key -c share.backoff.ms=1000,30000
   teralog group alter jobs --unset share.backoff.ms
 `
 
-func groupAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Writer) error {
+func groupAlter(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
 	f := newFlags(groupAlterHelp, out)
 	var set, unset list
 	f.Var(&set, "c", "a setting, key=value; may be repeated")
 	f.Var(&unset, "unset", "a setting to return to its default; may be repeated")
 	dry := f.Bool("dry-run", false, "only check the change")
+	a := &announcer{in: in, notes: notes}
+	f.BoolVar(&a.yes, "yes", false, "do not ask for confirmation")
 	f.Alias("c", "config", "set")
 	f.Alias("unset", "delete-config")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
@@ -31,6 +36,19 @@ func groupAlter(ctx context.Context, args []string, _ io.Reader, out, _ io.Write
 		}
 		name, change := args[0], client.GroupChange{Unset: unset, ValidateOnly: *dry}
 		if change.Set, err = parseSettings(set); err != nil {
+			return err
+		}
+		consequences := groupchange.Consequences(change.Set, unset, func() (manageapi.Details, error) {
+			details, err := c.Operator().GroupDetails(ctx, name)
+			if err != nil {
+				return manageapi.Details{}, err
+			}
+			return shareDetails(details), nil
+		})
+		validate := func() error {
+			return c.Operator().AlterGroup(ctx, name, client.GroupChange{Set: change.Set, Unset: unset, ValidateOnly: true})
+		}
+		if err := a.announce(ctx, consequences, *dry, validate); err != nil {
 			return err
 		}
 		if err := c.Operator().AlterGroup(ctx, name, change); err != nil {

@@ -55,18 +55,26 @@ func addShareFacts(ctx context.Context, c *client.Client, notes io.Writer, facts
 	if err != nil {
 		fmt.Fprintf(notes, "cannot name the waiting keys: %v\n", err)
 	}
-	facts.Details.ReadCommitted = details.ReadCommitted
-	for _, s := range details.Shares {
-		facts.Details.Shares = append(facts.Details.Shares, manageapi.SharePartition(s))
-	}
+	facts.Details = shareDetails(details)
 	facts.Letters = map[manageapi.WaitingKey]groupwhy.Letter{}
 	for _, k := range details.Waiting {
-		facts.Details.Waiting = append(facts.Details.Waiting, manageapi.WaitingKey(k))
 		if l := letters[letterPlace(k.Topic, k.Partition, k.Offset)]; l != nil {
 			facts.Letters[manageapi.WaitingKey(k)] = groupwhy.Letter{Key: l.Key, Reason: l.Reason}
 		}
 	}
 	return nil
+}
+
+// shareDetails returns the state of a queue in the form that the shared rules take.
+func shareDetails(details *client.GroupDetails) manageapi.Details {
+	all := manageapi.Details{ReadCommitted: details.ReadCommitted}
+	for _, s := range details.Shares {
+		all.Shares = append(all.Shares, manageapi.SharePartition(s))
+	}
+	for _, k := range details.Waiting {
+		all.Waiting = append(all.Waiting, manageapi.WaitingKey(k))
+	}
+	return all
 }
 
 // backlogWarnings only notes a failure, since the command has more to show.

@@ -8,6 +8,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/rules/groupchange"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -47,7 +48,23 @@ func planAlterGroup(r *request) (*plan, error) {
 		changes = append(changes, change{to.Name, from.Value, to.Value})
 	}
 	return &plan{
-		summary: fmt.Sprintf("Make %s to the group %q.", counted(len(changes), "change"), body.Group),
-		result:  result{"group": body.Group, "changes": changes}, apply: func() error { return alter(false) },
+		summary:  fmt.Sprintf("Make %s to the group %q.", counted(len(changes), "change"), body.Group),
+		warnings: textsOf(groupchange.Consequences(set, body.Unset, func() (manageapi.Details, error) { return groupDetails(r, body.Group) })),
+		result:   result{"group": body.Group, "changes": changes}, apply: func() error { return alter(false) },
 	}, nil
+}
+
+// groupDetails returns what a queue's unfinished records wait for.
+func groupDetails(r *request, name string) (all manageapi.Details, _ error) {
+	d, err := r.client.Operator().GroupDetails(r.ctx, name)
+	if err != nil {
+		return all, err
+	}
+	for _, p := range d.Shares {
+		all.Shares = append(all.Shares, manageapi.SharePartition(p))
+	}
+	for _, k := range d.Waiting {
+		all.Waiting = append(all.Waiting, manageapi.WaitingKey(k))
+	}
+	return all, nil
 }
