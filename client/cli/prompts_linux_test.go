@@ -5,6 +5,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/teralog/teralog/sim/testenv"
 )
 
 // asks declines a command's prompt, and checks what the command has shown by then.
@@ -47,6 +49,24 @@ func TestPromptsShowTheEffect(t *testing.T) {
 	t.Setenv("TERALOG_SERVERS", source)
 	s.run("topic delete t --yes", "")
 	s.asks("topic purge t", "IN THE TRASH UNTIL t ")
+}
+
+func TestGroupAlterSaysWhatItReleases(t *testing.T) {
+	testenv.Medium(t)
+	s := newShell(t)
+	s.run("topic create t", "")
+	s.run("produce t -K:", "k:paid\nk:shipped\n")
+	s.run("group alter q -c share.order=strict -c share.delivery.count.limit=1", "")
+	s.fails("consume t -g q -n 1 --exec false", "", exitPartly, "dead letters: 1")
+	s.prints("consume t -g q --until-end", "", "") // ends once the letter is written
+
+	const effect = "releases 1 key with 1 waiting record, now blocked by dead letters (t/0@0)"
+	s.asks("group alter q -c share.order=key", effect)
+	s.asks("group alter q --unset share.order", effect)
+	s.outputHas("group settings q", "strict")
+	if _, notes, code := s.try("group alter q -c share.order=key", nil); code != 0 || !strings.Contains(notes, effect) {
+		t.Errorf("in a script: exit %d, %q; want success and a warning", code, notes)
+	}
 }
 
 func TestACLDeleteShowsTheRules(t *testing.T) {

@@ -94,6 +94,7 @@ func openTab(t *testing.T, width, height int) *tab {
 	for _, domain := range []string{"Page", "Runtime", "Log"} {
 		b.call(domain+".enable", nil, nil)
 	}
+	b.call("Emulation.setTimezoneOverride", map[string]any{"timezoneId": "Europe/Berlin"}, nil) // in UTC, a local time would go unnoticed
 	b.size(width, height, false)
 	return b
 }

@@ -23,7 +23,7 @@ import (
 
 var (
 	runTour = flag.Bool("cluster", false, "run TestConsoleOfACluster")
-	shotDir = flag.String("shots", "", "TestConsoleOfACluster saves a picture of each page and dialog in this directory")
+	shotDir = flag.String("shots", "", "browser tests save pictures of their pages and dialogs in this directory")
 )
 
 // markup is users' text that must never become an element.
@@ -77,7 +77,7 @@ func (v *tour) visit(page, pattern string) {
 	v.sees(pattern)
 }
 
-// look checks that the page fits a phone and hides no character, and saves its picture if asked to.
+// look checks that the page fits a phone with all its buttons and hides no character, and saves its picture if asked to.
 func (v *tour) look(name string) {
 	v.t.Helper()
 	if *shotDir != "" {
@@ -89,6 +89,17 @@ func (v *tour) look(name string) {
 	}
 	v.size(360, 800, true)
 	v.await(`document.documentElement.scrollWidth <= 360 && front().getBoundingClientRect().right <= 360`)
+	if *shotDir != "" {
+		v.ok(nil, os.WriteFile(filepath.Join(*shotDir, name+"-phone.png"), v.shoot(false), 0o644))
+	}
+	var outside []string
+	v.eval(`[...document.querySelectorAll("nav a, .button, button:not(th button)")].filter((b) => {
+		const { left, right, bottom } = b.getBoundingClientRect();
+		return b.checkVisibility() && (left < 0 || right > 360 || b.closest(".buttons") && bottom > 800);
+	}).map((b) => b.textContent)`, &outside)
+	if len(outside) > 0 {
+		v.t.Errorf("%s has buttons outside a phone's screen: %q", name, outside)
+	}
 	v.size(1280, 900, false)
 }
 
@@ -183,7 +194,7 @@ func (v *tour) handleGroups() {
 	v.visit("dead-letters/"+wire.DeadLetterTopic(markup), "(card declined.*){3}")
 	v.look("dead-letters")
 	v.click("Discard")
-	v.confirm("the letter from orders/.@0 Discard 1 dead letter of the group ."+markup, "Discard", "Discarded 1 letter")
+	v.confirm("the letter with the key "+markup+", from orders/.@0 Discard 1 dead letter of the group ."+markup, "Discard", "Discarded 1 letter")
 	v.click("Redrive all")
 	v.confirm("Redrive 2 dead letters", "Redrive", "Handed 2 letters")
 	v.sees("No dead letters")
@@ -246,7 +257,8 @@ func (v *tour) administer() {
 // loseBroker writes only to the third broker, and then stops it.
 func (v *tour) loseBroker() {
 	ctx := v.t.Context()
-	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "far", Placement: [][]wire.NodeID{{3}}}))
+	far, err := v.admin.CreateTopic(ctx, client.TopicSpec{Name: "far", Placement: [][]wire.NodeID{{3}}})
+	v.ok(far, err)
 	p, err := v.admin.NewProducer(client.ProducerOptions{})
 	v.ok(p, err)
 	v.visit("overview", `Node 1 ready.*Node 2 ready.*Node 3 ready \S+ \d+ [\d.]+ k?B/s`)
@@ -256,11 +268,13 @@ func (v *tour) loseBroker() {
 	v.sees(regexp.QuoteMeta(v.nodes[2].Config.DataDirs[0]) + " .* free of")
 	v.look("overview")
 	v.nodes[2].stop()
-	v.sees("1 partition offline.*Node 3 no response")
+	v.sees(`^Overview No response from node 3. Reads fail in 1 of \d+ partitions, and writes fail or wait in 1 of .*1 partition offline.*Node 3 no response`)
 	v.look("overview-degraded")
 	v.visit("topics/far", "^(?!.*-1).*OFFLINE.*on node 3")
 	v.look("topic-offline")
 	v.visit("timeline?topic=far&key=k", "timeline is incomplete.*far/0 was not searched")
+	v.ok(nil, v.admin.DeleteTopic(ctx, far))
+	v.visit("overview", "No response from node 3. Reads and writes still work")
 }
 
 // postFromAnotherSite submits a form whose body is valid JSON, in the browser that holds the login.

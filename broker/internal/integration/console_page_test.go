@@ -198,7 +198,7 @@ func TestConsole(t *testing.T) {
 	b.await(`document.querySelector(".live")`)
 	n.write(client.Record{Topic: "idle", Partition: 1, Pinned: true, Value: []byte("one more")})
 	b.await(`[...document.querySelectorAll(".record .value")].some((v) => v.textContent === "one more")`)
-	at("#/records?topic=idle&partition=1&value=*more")
+	at("#/records?topic=idle&partition=1&filter=more")
 	b.await(`!document.querySelector(".live").hidden && document.querySelectorAll(".record").length === 1`)
 	n.write(client.Record{Topic: "idle", Partition: 1, Pinned: true, Value: []byte("and no more")})
 	b.await(`document.querySelectorAll(".record").length === 2 && document.querySelector(".record .value").textContent === "and no more"`)
@@ -207,7 +207,7 @@ func TestConsole(t *testing.T) {
 	for range 60 {
 		n.write(client.Record{Topic: "idle", Pinned: true, Value: []byte("hit")})
 	}
-	at("#/records?topic=idle&at=oldest&value=hit")
+	at("#/records?topic=idle&at=oldest&filter=hit")
 	b.await(`document.querySelectorAll(".record").length === 50`)
 	b.eval(`[...document.querySelectorAll(".pager button")].find((b) => b.textContent.includes("Continue")).click()`, nil)
 	b.await(`document.querySelectorAll(".record").length === 60`)

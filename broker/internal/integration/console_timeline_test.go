@@ -97,7 +97,7 @@ func (v *tour) followKey() {
 	v.call("Input.insertText", map[string]string{"text": orderKey}, nil)
 	v.click("Show timeline")
 	v.sees("search is complete: 4 records.*index.keys=on.*is in partitions 0, 1.*murmur2_random.*partitions were added")
-	v.sees("created.* mail: passed pay: dead letter .*paid mail: not yet pay: retrying .*refunded aborted .*shipped uncommitted")
+	v.sees("created.* mail: passed, perhaps skipped pay: dead letter .*paid mail: not yet pay: retrying .*refunded aborted .*shipped uncommitted")
 	v.sees("Retries .*mail 0/0 1 bounced created done pay 1/0 1 bank is down paid waiting, due .*Dead letters .*pay 0/0 1 declined " + markup + spelt)
 	v.sees("Pending delays .*expire pending .*survey pending")
 	v.look("timeline")
@@ -140,11 +140,11 @@ func (v *tour) followQueue() {
 	const page = "timeline?topic=jobs&header=batch=1"
 	v.workOnJobs()
 	v.visit(page, "search is complete: 6 records")
-	v.sees("slow.* ship: backing off after delivery 1, due .*next.* ship: waiting for an earlier record of its key .*good.* ship: accepted " +
+	v.sees("slow.* ship: backing off after delivery 1, due .*next.* ship: waiting for an earlier record of its key .*good.* ship: accepted or skipped " +
 		".*bad.* ship: dead letter .*next.* ship: waiting behind the dead letter of offset 3 .*bad.* ship: dead letter")
 	v.sees("Retries .*ship 0/0 1 – slow backing off")
 	v.look("timeline-queue")
-	v.visit("groups/ship", "Keys that have waited longest .* b jobs/0 offset 3 1")
+	v.visit("groups/ship", "Blocked keys .* b jobs/0 offset 3 1")
 	v.look("group-strict")
 
 	v.ok(v.admin.Redrive(v.t.Context(), "ship", client.RedriveOptions{Filter: func(l *client.DeadLetter) bool { return l.Offset == 3 }}))

@@ -29,7 +29,7 @@ func (v *tour) findTopics() {
 	v.visit("topics/"+letters, "on hold until its release")
 	v.ok(nil, operator.ReleaseHold(ctx, letters))
 	v.sees("^(?!.*on hold)")
-	v.visit("topics/prices", "on hold until 2099-01-01T00:00:00Z")
+	v.visit("topics/prices", "on hold until 2099-01-01 00:00:00.000 UTC")
 	v.look("topic-held")
 
 	p, err := v.admin.NewProducer(client.ProducerOptions{})

@@ -90,7 +90,7 @@ func TestActionsDoWhatTheyShowed(t *testing.T) {
 		seek := u.post("group/seek?dry_run=true", `{"group":"pay","to":"end"}`, 200, `"to":2`)["confirm"]
 		s.failOrders(3)
 		u.post("dead-letters/discard", string(discard), 200, `"moved":2`, `"unmatched":3`)
-		u.post("dead-letters/discard", string(discard), 200, `"moved":0`)
+		u.post("dead-letters/discard", string(discard), 409, `"moved":0`, "No longer waiting: 2 letters")
 		u.post("dead-letters/discard", `{"group":"pay","offsets":[]}`, 200, `"moved":0`)
 		u.post("dead-letters/discard", `{"group":"pay","offset":1}`, 400, "unknown field")
 		u.post("dead-letters/discard", `{"group":"pay","offsets":null}`, 400, "offsets is null")

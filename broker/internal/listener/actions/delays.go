@@ -10,10 +10,11 @@ import (
 
 func planCancel(r *request) (*plan, error) {
 	var body struct {
-		ID     *string         `json:"id"`
-		Topic  *string         `json:"topic"`
-		Key    json.RawMessage `json:"key"`
-		Filter []string        `json:"filter"`
+		ID       *string         `json:"id"`
+		Topic    *string         `json:"topic"`
+		Key      json.RawMessage `json:"key"`
+		Filter   []string        `json:"filter"`
+		Expected *int64          `json:"expected"`
 	}
 	if err := r.decode(&body); err != nil {
 		return nil, err
@@ -21,8 +22,10 @@ func planCancel(r *request) (*plan, error) {
 	switch {
 	case body.Filter != nil:
 		if body.ID == nil && body.Topic != nil && body.Key == nil {
-			return planCancelFiltered(r, *body.Topic, body.Filter)
+			return planCancelFiltered(r, *body.Topic, body.Filter, body.Expected)
 		}
+	case body.Expected != nil:
+		return nil, invalid("expected needs a filter")
 	case body.ID != nil && body.Topic == nil && body.Key == nil:
 		return planCancelID(r, *body.ID)
 	case body.ID == nil && body.Topic != nil && body.Key != nil:

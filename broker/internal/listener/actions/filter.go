@@ -33,7 +33,8 @@ func refuseUndecided(s *recordfilter.Selector) error {
 }
 
 // planCancelFiltered cancels the pending records of a topic that meet some conditions.
-func planCancelFiltered(r *request, topic string, conditions []string) (*plan, error) {
+// expected is the number that a dry run has found, or nil.
+func planCancelFiltered(r *request, topic string, conditions []string, expected *int64) (*plan, error) {
 	s, err := r.selector(recordfilter.Delayed, conditions)
 	if err != nil {
 		return nil, err
@@ -71,9 +72,24 @@ func planCancelFiltered(r *request, topic string, conditions []string) (*plan, e
 		warnings: []string{"They will never be delivered."},
 		result:   result{"topic": t.Name, "matched": len(found), "cancelled": len(found)},
 	}
-	p.apply = func() (err error) {
-		p.result["cancelled"], err = delaysearch.CancelAll(slices.Collect(maps.Keys(found)), func(id wire.DelayID) error { return r.client.CancelDelay(r.ctx, id) })
-		return err
+	p.confirm = result{"topic": t.Name, "filter": conditions, "expected": len(found)}
+	var previewed int64
+	if expected != nil {
+		previewed = *expected
+		if int64(len(found)) > previewed {
+			return nil, wire.Errorf(wire.CodeConflict, "%d records match now, which is more than in the preview; none was cancelled", len(found))
+		}
+	}
+	p.apply = func() error {
+		cancelled, err := delaysearch.CancelAll(slices.Collect(maps.Keys(found)), func(id wire.DelayID) error { return r.client.CancelDelay(r.ctx, id) })
+		p.result["cancelled"] = cancelled
+		if err != nil {
+			return err
+		}
+		if gone := max(previewed, int64(len(found))) - int64(cancelled); gone > 0 {
+			p.fallShort(fmt.Sprintf("No longer pending: %s, delivered or cancelled meanwhile.", counted(gone, "record")))
+		}
+		return p.expect(int64(cancelled), previewed, "record")
 	}
 	return p, refuseUndecided(s)
 }

@@ -45,6 +45,22 @@ type plan struct {
 	apply   func() error
 }
 
+// fallShort reports why an action does less than was asked. An empty text reports nothing.
+func (p *plan) fallShort(why string) {
+	if why != "" {
+		p.result["shortfall"] = why
+		p.warnings = append(p.warnings, why)
+	}
+}
+
+// expect returns an error if an action has done less than its dry run has shown.
+func (p *plan) expect(done, expected int64, noun string) error {
+	if done >= expected {
+		return nil
+	}
+	return wire.Errorf(wire.CodeConflict, "Done for only %d of the %s in the preview. %s", done, counted(expected, noun), p.result["shortfall"])
+}
+
 // A request is one HTTP request in progress.
 type request struct {
 	*console.Query

@@ -46,6 +46,7 @@ type Broker struct {
 
 	searches, lookups, decodings *Slots // from Attach
 	fetches                      atomic.Int32
+	ages                         letterAges
 	leaks                        leakProfile
 }
 
@@ -74,9 +75,9 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation", "filter"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
 		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
-		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "limit", "key", "value", "header", "filter", "resume", "isolation"},
+		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "letter", "limit", "key", "value", "header", "filter", "resume", "isolation"},
 			Serve: b.searchRecords},
-		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "part", "header", "form"}, Write: b.download},
+		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "letter", "part", "header", "form"}, Write: b.download},
 	}
 	if b.Profiles {
 		routes = append(routes, handlerRoute("/debug/pprof/", pprof.Index),

@@ -2,14 +2,11 @@ package console
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"math"
-	"regexp"
 	"slices"
-	"strings"
+	"time"
 
-	"github.com/teralog/teralog/broker/internal/ops"
-	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/internal/schema/recordfilter"
@@ -17,23 +14,22 @@ import (
 )
 
 const (
-	maxDeadLetters    = 50 // in one response
-	deadLetterFetches = 16 // for one response
+	maxDeadLetters = 50                      // in one response
+	refreshPerMiB  = 2500 * time.Millisecond // of letters that a response has read
 )
 
-// A DeadLetterTopic counts the letters that wait in one group's topic.
-type DeadLetterTopic struct {
-	Topic  string `json:"topic"`
-	Status string `json:"status"`
-	Lag
-}
-
-// A DeadLetterPage lists letters, oldest first.
+// A DeadLetterPage lists letters by position, which is oldest first.
 type DeadLetterPage struct {
 	Group   string       `json:"group"` // that owns the topic; empty: unknown
 	Letters []DeadLetter `json:"letters"`
-	Next    wire.Offset  `json:"next"`
+	Next    wire.Offset  `json:"next"` // the position at which the next page begins
 	More    bool         `json:"more"`
+
+	// Incomplete means that a limit ended the scan, so older letters may be missing. The
+	// next page then needs Resume, the offset before which the log has none of its letters.
+	Incomplete    bool        `json:"incomplete"`
+	Resume        wire.Offset `json:"resume,omitempty"`
+	RefreshMillis int64       `json:"refresh_ms"` // the pause before a page may ask again
 
 	Undecoded recordfilter.Undecided `json:"undecoded,omitzero"` // as in a RecordPage
 }
@@ -41,103 +37,111 @@ type DeadLetterPage struct {
 // A DeadLetter is the preview of a record and of the teralog.* headers that
 // describe its origin and failure.
 type DeadLetter struct {
-	Offset  wire.Offset       `json:"offset"`
-	Key     *Bytes            `json:"key"`
-	Value   *Bytes            `json:"value"`
-	History map[string]string `json:"history"`
+	Position wire.Offset       `json:"offset"`    // its first offset, which actions select it by
+	StoredAt int64             `json:"stored_at"` // its first append time, in Unix milliseconds
+	Edited   bool              `json:"edited,omitempty"`
+	Key      *Bytes            `json:"key"`
+	Value    *Bytes            `json:"value"`
+	History  map[string]string `json:"history"`
+
+	offset wire.Offset // where it is stored now
 }
 
-func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
-	topics := []DeadLetterTopic{}
-	for _, t := range q.ops.Topics(wire.IsDeadLetterTopic) {
-		if q.Context().Err() != nil {
-			break
-		}
-		backlog := q.ops.Backlog(t)
-		topics = append(topics, DeadLetterTopic{t.Name, backlog.Code.Error(), Lag(backlog.Lag)})
-	}
-	return topics, nil
+func (l DeadLetter) compare(other DeadLetter) int {
+	return cmp.Or(cmp.Compare(l.Position, other.Position), cmp.Compare(l.StoredAt, other.StoredAt))
 }
+
+// A letterList keeps the first letters from a position on, in whatever order it meets them.
+type letterList struct {
+	topic    string
+	from     wire.Offset
+	selector *recordfilter.Selector
+	inOrder  bool // no letter has been rewritten
+
+	letters []DeadLetter
+	rest    wire.Offset // the lowest offset of a letter for a later page, or noOffset
+}
+
+const noOffset wire.Offset = math.MaxInt64
 
 func (b *Broker) listDeadLetters(q *Query) (any, error) {
-	page := &DeadLetterPage{Letters: []DeadLetter{}, Next: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0))}
-	selector := q.filterParam(recordfilter.Letter)
+	page := new(DeadLetterPage)
+	list := letterList{from: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0)), selector: q.filterParam(recordfilter.Letter), letters: []DeadLetter{}, rest: noOffset}
+	resume := wire.Offset(q.Number("resume", 0, math.MaxInt64, 0))
 	return page, b.withTopic(q, func(t *coord.Topic) error {
+		handled := b.handledLetters(q, t) // first, so that the reader covers the copies of those that stayed
 		r, err := q.ops.OpenReader(t, 0)
 		if err != nil {
 			return err
 		}
-		page.Group = b.groupOf(t.Name)
-		page.Next = max(page.Next, r.Start)
-		page.More = page.Next < r.End
-		for n := 0; n < deadLetterFetches && page.More && len(page.Letters) < maxDeadLetters && err == nil; n++ {
-			err = page.read(r, t.Name, selector)
+		list.topic, list.inOrder = t.Name, max(r.Start, handled) == 0
+		scan := b.newLetterScan(q)
+		end, err := scan.each(r, max(list.from, resume, handled), list.add)
+		*page = list.page(scan.stopped)
+		if page.More && (scan.stopped || resume > 0) {
+			page.Resume = min(list.rest, end)
 		}
-		page.Undecoded = selector.Undecided
+		page.Group = b.groupOf(t.Name)
+		page.RefreshMillis = refreshPerMiB.Milliseconds() * int64(max(scan.bytes>>20, 1))
 		for _, l := range page.Letters {
-			q.ops.Reveal(0, l.Offset, l.Key.shown()+l.Value.shown())
+			q.ops.Reveal(0, l.offset, l.Key.shown()+l.Value.shown())
 		}
 		return err
 	})
 }
 
-// groupOf returns the group of a dead-letter topic, whose name may be hashed.
-func (b *Broker) groupOf(topic string) string {
-	if !wire.IsDeadLetterTopic(topic) {
-		return ""
+// handledLetters returns how far redrives have come, or 0 if that is unknown. The letters before
+// that offset stay in their topic until a redrive trims it.
+func (b *Broker) handledLetters(q *Query, t *coord.Topic) wire.Offset {
+	if !wire.IsDeadLetterTopic(t.Name) || !q.Caller.May(wire.OpDescribe, wire.ResourceGroup, t.Name) {
+		return 0
 	}
-	if item, ok := b.Image().Get(ownership.Table, topic+"/"); ok {
-		return string(item.Value)
-	}
-	groups, incomplete := b.groupsFor(b.Ops.Begin(context.Background(), nil, new(ops.Operation))) // as the broker
-	if i := slices.IndexFunc(groups, func(g Group) bool { return wire.DeadLetterTopic(g.Name) == topic }); i >= 0 {
-		return groups[i].Name
-	}
-	// The group has expired. Under a hashed name its letters would reach no handler.
-	if _, name, _ := strings.Cut(topic, "."); !incomplete && !hashedName.MatchString(name) {
-		return name
-	}
-	return ""
-}
-
-var hashedName = regexp.MustCompile(`\.[0-9a-f]{12}$`)
-
-// read adds the committed letters of one fetch.
-func (page *DeadLetterPage) read(r *ops.Reader, topic string, s *recordfilter.Selector) error {
-	result, err := r.Fetch(page.Next, 256<<10, true)
+	offsets, err := b.fetchOffsets(q, t.Name, wire.PartitionID{Topic: t.ID})
 	if err != nil {
-		return err
+		return 0
 	}
-	for batch, err := range wire.Batches(result.Data) {
-		if err == nil && !aborted(&result, batch) {
-			err = eachRecord(batch, func(_ wire.Batch, r *wire.Record) error { return page.add(s, topic, r) })
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if len(page.Letters) < maxDeadLetters {
-		page.Next = result.Next
-	}
-	page.More = page.Next < result.Stable
-	return nil
+	return max(offsets[0].Offset, 0)
 }
 
-func (page *DeadLetterPage) add(s *recordfilter.Selector, topic string, r *wire.Record) error {
-	if r.Offset < page.Next || len(page.Letters) == maxDeadLetters {
+func (list *letterList) add(stored storedLetter) error {
+	l := DeadLetter{Position: stored.position, StoredAt: stored.storedAt, offset: stored.Offset}
+	place, copied := slices.BinarySearchFunc(list.letters, l, DeadLetter.compare)
+	switch {
+	case l.Position < list.from || copied:
+		return nil
+	case place == maxDeadLetters:
+		list.rest = min(list.rest, l.offset)
+		if list.inOrder {
+			return errEnough
+		}
 		return nil
 	}
-	letter := &recordfilter.Record{Record: *r, Topic: topic}
-	if e, sealed := handlertopic.Open(*r); sealed {
-		letter = &recordfilter.Record{Record: e.Record, Topic: e.Topic, Partition: e.Partition, Reason: e.Reason}
+	record := &recordfilter.Record{Record: *stored.Record, Topic: list.topic}
+	record.Offset = l.Position
+	if e, sealed := handlertopic.Open(*stored.Record); sealed {
+		record, l.Edited = &recordfilter.Record{Record: e.Record, Topic: e.Topic, Partition: e.Partition, Reason: e.Reason}, e.Edited
 	}
-	if selected, err := s.Selects(letter); !selected {
+	if selected, err := list.selector.Selects(record); !selected {
 		return Unavailable(err)
 	}
-	key, value := subjects(topic, r.Headers)
-	l := DeadLetter{r.Offset, previewDecoded(s.Decoder, key, r.Key, maxKeyBytes), previewDecoded(s.Decoder, value, r.Value, maxKeyBytes), historyOf(r.Headers)}
-	page.Letters, page.Next = append(page.Letters, l), r.Offset+1
+	key, value := subjects(list.topic, stored.Headers)
+	l.Key = previewDecoded(list.selector.Decoder, key, record.Key, maxKeyBytes)
+	l.Value = previewDecoded(list.selector.Decoder, value, record.Value, maxKeyBytes)
+	l.History = historyOf(stored.Headers)
+	if list.letters = slices.Insert(list.letters, place, l); len(list.letters) > maxDeadLetters {
+		list.rest = min(list.rest, list.letters[maxDeadLetters].offset)
+		list.letters = list.letters[:maxDeadLetters]
+	}
 	return nil
+}
+
+// page returns the result of a scan that has ended, or was stopped by a limit.
+func (list *letterList) page(stopped bool) DeadLetterPage {
+	page := DeadLetterPage{Letters: list.letters, Next: list.from, More: list.rest != noOffset || stopped, Incomplete: stopped, Undecoded: list.selector.Undecided}
+	if n := len(list.letters); n > 0 && (list.rest != noOffset || !stopped) { // otherwise the unread part may have older letters
+		page.Next = list.letters[n-1].Position + 1
+	}
+	return page
 }
 
 // historyOf returns the headers that a handler adds to a retry or a dead letter.

@@ -99,7 +99,7 @@ func (b *Broker) groupRoutes() []Route {
 		{Path: "/api/group", Params: []string{"group", "find", "skip"}, Serve: b.showGroup},
 		{Path: "/api/topic-groups", Params: []string{"topic"}, Serve: b.listTopicGroups},
 		{Path: "/api/dead-letter-topics", Page: "dead-letters", Serve: b.listDeadLetterTopics},
-		{Path: "/api/dead-letters", Params: []string{"topic", "offset", "filter"}, Serve: b.listDeadLetters},
+		{Path: "/api/dead-letters", Params: []string{"topic", "offset", "filter", "resume"}, Serve: b.listDeadLetters},
 	}
 }
 

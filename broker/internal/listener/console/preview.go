@@ -2,9 +2,11 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/hex"
 	"unicode/utf8"
 
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/internal/schema/schemaregistry"
 	"github.com/teralog/teralog/wire"
 )
@@ -32,14 +34,21 @@ type Record struct {
 	Transaction string `json:"transaction,omitempty"` // its outcome; empty: it is in none
 	producer    wire.ProducerID
 
+	// In a dead-letter topic, the Position and StoredAt of a DeadLetter.
+	Letter   *wire.Offset `json:"letter,omitempty"`
+	StoredAt int64        `json:"stored_at,omitempty"`
+
 	// Only look-ups set these.
 	AppendTime int64             `json:"append_time,omitempty"`
 	History    map[string]string `json:"history,omitempty"`  // as in a DeadLetter
 	KeyHash    string            `json:"key_hash,omitempty"` // of the whole key, as queues store it; empty for a null key
 }
 
-// in notes the transaction of the record's batch, for markOutcomes.
+// in notes what the record's batch says of it, such as its transaction for markOutcomes.
 func (r Record) in(batch wire.Batch) Record {
+	if r.Letter != nil {
+		r.StoredAt = cmp.Or(r.StoredAt, batch.AppendTime())
+	}
 	if batch.Transactional() {
 		r.Transaction = txnUnknown
 		r.producer, _, _ = batch.Producer()
@@ -93,6 +102,10 @@ func newRecord(d *schemaregistry.Decoder, topic string, partition int32, r *wire
 	s := Record{
 		Partition: partition, Offset: r.Offset, Time: r.Time, Headers: []Header{},
 		Key: previewDecoded(d, key, r.Key, maxKeyBytes), Value: previewDecoded(d, value, r.Value, MaxValueBytes),
+	}
+	if wire.IsDeadLetterTopic(topic) {
+		position, storedAt := handlertopic.First(r, 0)
+		s.Letter, s.StoredAt = &position, storedAt
 	}
 	space := maxHeaderBytes
 	for i, h := range r.Headers {

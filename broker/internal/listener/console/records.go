@@ -112,6 +112,17 @@ func (b *Broker) searchRecords(q *Query) (any, error) {
 		run = func(t *coord.Topic) error { return s.onePartition(t, partition) }
 	}
 	return &s.page, b.withTopic(q, func(t *coord.Topic) error {
+		if s.origin.param == "letter" {
+			r, err := q.ops.OpenReader(t, 0)
+			if err != nil {
+				return err
+			}
+			at, err := b.findLetter(q, r, wire.Offset(s.origin.value))
+			if err != nil {
+				return err
+			}
+			s.origin = origin{"offset", int64(at)}
+		}
 		defer s.reveal()
 		s.exact = s.indexedParts(t)
 		err := run(t)
@@ -128,18 +139,18 @@ func (s *search) reveal() {
 
 // An origin says where a search begins, and in which direction it goes.
 type origin struct {
-	param string // offset, before, time, or empty for the log start
+	param string // offset, before, time, letter, or empty for the log start
 	value int64
 }
 
 func parseOrigin(q *Query, now mem.Now) (o origin) {
-	for _, param := range []string{"offset", "before", "time"} {
+	for _, param := range []string{"offset", "before", "time", "letter"} {
 		var err error
 		switch {
 		case q.Text(param) == "":
 			continue
 		case o.param != "":
-			q.fail("offset, before and time exclude each other; give one of them")
+			q.fail("offset, before, time and letter exclude each other; give one of them")
 		case param != "time":
 			o.value = q.Number(param, 0, math.MaxInt64, 0)
 		default:
@@ -176,16 +187,20 @@ var errNotFramed = errors.New("it names no schema, or schema-registry is not set
 func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 	partition, at := q.Number("partition", 0, math.MaxInt32, 0), wire.Offset(q.Number("offset", 0, math.MaxInt64, -1))
 	part, header := q.OneOf("part", "value", "key", "header"), int(q.Number("header", 0, math.MaxInt32, 0))
-	if at < 0 {
-		q.fail("offset is required")
+	letter := wire.Offset(q.Number("letter", 0, math.MaxInt64, -1))
+	if (at < 0) == (letter < 0) {
+		q.fail("offset is required, or else letter")
 	}
 	decoded := q.OneOf("form", "stored", "json") == "json"
 	var body []byte
 	of := schemaregistry.Subject{Key: part == "key"}
 	err := b.withTopic(q, func(t *coord.Topic) error {
 		r, err := q.ops.OpenReader(t, partition)
+		if err == nil && letter >= 0 {
+			at, err = b.findLetter(q, r, letter)
+		}
 		if err == nil {
-			body, of.Topic, err = field(r, t.Name, at, part, header)
+			body, of.Topic, err = field(r, t.Name, at, part, header, letter >= 0)
 		}
 		if err == nil {
 			q.ops.Reveal(r.ID.Partition, at, len(body))
@@ -211,14 +226,20 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 }
 
 // field returns a copy of one part of the record at an offset of a topic, and the record's handlertopic.Origin.
-func field(r *ops.Reader, topic string, at wire.Offset, part string, header int) (body []byte, origin string, _ error) {
+// With original, that of a dead letter is the part as its handler saw it.
+func field(r *ops.Reader, topic string, at wire.Offset, part string, header int, original bool) (body []byte, origin string, _ error) {
 	if at < r.Start || at >= r.End {
 		return nil, "", outOfRange(r, at)
 	}
 	pick := func(_ wire.Batch, rec *wire.Record) error {
-		switch {
-		case rec.Offset != at:
+		if rec.Offset != at {
 			return nil
+		}
+		origin = handlertopic.Origin(topic, rec.Headers)
+		if e, sealed := handlertopic.Open(*rec); sealed && original {
+			rec = &e.Record
+		}
+		switch {
 		case part == "key":
 			body = slices.Clone(rec.Key)
 		case part == "value":
@@ -228,7 +249,6 @@ func field(r *ops.Reader, topic string, at wire.Offset, part string, header int)
 		default:
 			return wire.Errorf(wire.CodeOutOfRange, "the record has %d headers, counted from 0; there is no %d", len(rec.Headers), header)
 		}
-		origin = handlertopic.Origin(topic, rec.Headers)
 		return errEnough
 	}
 	if _, _, err := r.Batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {

@@ -1,9 +1,9 @@
 // Users and ACLs.
-import { h, say, count, counted } from "./dom.js";
-import { heading, finder, sections, table, refreshing } from "./live.js";
+import { h, say, counted } from "./dom.js";
+import { heading, finder, pager, sections, table, refreshing } from "./live.js";
 
 export default function () {
-  const find = finder("user or resource", () => refresh()), summary = h("p", { class: "summary" });
+  const pages = pager(500, () => refresh()), find = finder("user or resource", pages.restart), summary = h("p", { class: "summary" });
   const open = h("p", { class: "notice fair", hidden: true }, "This broker has no logins, so it enforces no ACL.");
   const users = table([
     { title: "User", wrap: true, text: (u) => u.name },
@@ -19,11 +19,12 @@ export default function () {
     { title: "Resource", wrap: true, text: (a) => (a.resource_type === "cluster" ? "cluster" : `${a.resource_type} ${a.resource}${a.prefixed ? "*" : ""}`) },
     { title: "From", text: (a) => (a.host === "*" ? "anywhere" : a.host) },
   ], JSON.stringify, "No ACLs.");
-  const { notice, refresh, tick } = refreshing("/api/access", () => ({ find: find.value }), (page) => {
+  const { notice, refresh, tick } = refreshing("/api/access", () => ({ find: find.value, skip: pages.skip }), (page) => {
     open.hidden = page.enforced;
-    users.draw(page.users);
-    acls.draw(page.acls);
-    say(summary, `${count(page.users.length)} of ${counted(page.user_count, "user")} and ${count(page.acls.length)} of ${counted(page.acl_count, "ACL")} shown. A denial overrides every allowance.`);
+    users.draw(page.users, find.value);
+    acls.draw(page.acls, find.value);
+    pages.draw(Math.max(page.user_count, page.acl_count));
+    say(summary, `${counted(page.user_count, "user")} and ${counted(page.acl_count, "ACL")}. A denial overrides every allowance.`);
   }, 10_000);
-  return { element: h("div", {}, heading("Users and ACLs", find), notice, open, sections({ Users: users, ACLs: acls }), summary), tick };
+  return { element: h("div", {}, heading("Users and ACLs", find), notice, open, sections({ Users: users, ACLs: acls }), pages.element, summary), tick };
 }

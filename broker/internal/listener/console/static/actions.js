@@ -1,6 +1,8 @@
 // The actions, as dialog.js takes them.
-import { count, counted, moment } from "./dom.js";
-import { table } from "./live.js";
+import { count, counted, moment, ungrouped } from "./dom.js";
+import { shown } from "./bytes.js";
+import { actionButton } from "./dialog.js";
+import { pagedTable } from "./live.js";
 
 const whole = (name, label, min, placeholder) => ({ name, label, type: "number", min, step: 1, placeholder, narrow: true });
 const number = (text) => (text === "" ? undefined : Number(text));
@@ -15,7 +17,7 @@ function pairs(text, what) {
 }
 
 function listed(rows, columns) {
-  const t = table(columns, JSON.stringify);
+  const t = pagedTable(columns, JSON.stringify);
   t.draw(rows);
   return rows.length ? t.element : null;
 }
@@ -23,18 +25,18 @@ function listed(rows, columns) {
 export const produce = (topic) => ({
   title: "Produce a record", verb: "Produce", path: "/api/records",
   fields: [
-    { name: "topic", label: "Topic", value: topic, required: true },
+    { name: "topic", label: "Topic", value: topic, list: "topics", required: true },
     { name: "key", label: "Key", placeholder: "null", autofocus: Boolean(topic) },
     { name: "value", label: "Value", rows: 4 },
     { name: "tombstone", label: "Null value (a tombstone)", type: "checkbox" },
     { name: "headers", label: "Headers, one name=value on each line", rows: 2 },
     whole("partition", "Partition", 0, "by key"),
     { name: "delay", label: "Delay", placeholder: "such as 10m", narrow: true },
-    whole("expected_offset", "Expected offset", 0, "any"),
+    { name: "expected_offset", label: "Expected offset", placeholder: "any", inputmode: "numeric", narrow: true },
   ],
   request({ topic, key, value, tombstone, headers, ...options }) {
     if (tombstone && value) throw new Error("A tombstone has no value.");
-    return { parameters: { topic: topic.trim(), ...options }, body: { key: key || null, value: tombstone ? null : value, headers: pairs(headers, "Headers") } };
+    return { parameters: { topic: topic.trim(), ...options, expected_offset: ungrouped(options.expected_offset) }, body: { key: key || null, value: tombstone ? null : value, headers: pairs(headers, "Headers") } };
   },
   outcome: ({ topic, records: [r] }) => (r.delay_id ? `Scheduled for ${topic}/${r.partition} at ${moment(r.due)}.` : `Appended to ${topic}/${r.partition} at offset ${r.offset}.`),
 });
@@ -75,11 +77,11 @@ const effect = ({ from, to }) => (from < 0 ? "sets the start" : to < from ? `rep
 export const seek = (group) => ({
   title: `Move the offsets of ${group}`, verb: "Move", path: "/api/group/seek", danger: true,
   fields: [
-    { name: "to", label: "To", required: true, placeholder: "start, end, an offset, -15m or 2026-01-31T10:00:00Z" },
-    { name: "topic", label: "Topic", placeholder: "all of the group's" },
+    { name: "to", label: "To (a time is in UTC)", required: true, placeholder: "start, end, an offset, -15m or 2026-01-31 10:00" },
+    { name: "topic", label: "Topic", list: "topics", placeholder: "all of the group's" },
     whole("partition", "Partition", 0, "all"),
   ],
-  request: (v) => ({ body: { group, to: v.to, topic: v.topic.trim(), partition: number(v.partition) } }),
+  request: (v) => ({ body: { group, to: ungrouped(v.to), topic: v.topic.trim(), partition: number(v.partition) } }),
   details: (r) => listed(r.moves, [
     { title: "Partition", wrap: true, text: (m) => `${m.topic}/${m.partition}` },
     { title: "From", number: true, text: (m) => (m.from < 0 ? "–" : count(m.from)) },
@@ -89,26 +91,13 @@ export const seek = (group) => ({
   outcome: (r) => `Moved ${counted(r.moves.length, "offset")}.`,
 });
 
-// Without a letter, {offset, origin}, redrive and discard take all that match the filter, which may be empty.
-const letters = (letter, filter) => (letter ? `the letter from ${letter.origin}` : filter ? `the letters that match ${filter}` : "all dead letters");
-const selection = (group, letter, filter) => ({ body: { group, offsets: letter && [letter.offset], filter: !letter && filter ? [filter] : undefined } });
-
-export const redrive = (group, letter, filter) => ({
-  title: `Redrive ${letters(letter, filter)}`, verb: "Redrive", path: "/api/dead-letters/redrive",
-  request: () => selection(group, letter, filter), outcome: (r) => `Handed ${counted(r.moved, "letter")} back to the group.`,
-});
-
-export const discard = (group, letter, filter) => ({
-  title: `Discard ${letters(letter, filter)}`, verb: "Discard", path: "/api/dead-letters/discard", danger: true,
-  request: () => selection(group, letter, filter), outcome: (r) => `Discarded ${counted(r.moved, "letter")}.`,
-});
-
-export const cancelDelay = (id) => ({
-  title: "Cancel a delayed record", verb: "Cancel the record", path: "/api/delays/cancel", danger: true,
+// cancelButton takes a delayed record. Its key is undefined if it is null or hidden.
+export const cancelButton = ({ id, key }, done) => actionButton("Cancel", () => ({
+  title: key ? `Cancel the delayed record with the key ${shown(key)}` : "Cancel a delayed record", verb: "Cancel the record", path: "/api/delays/cancel", danger: true,
   request: () => ({ body: { id } }), outcome: () => "The record is cancelled.",
-});
+}), done);
 
 export const cancelDelays = (topic, filter) => ({
   title: `Cancel the delayed records that match ${filter}`, verb: "Cancel the records", path: "/api/delays/cancel", danger: true,
-  request: () => ({ body: { topic, filter: [filter] } }), outcome: (r) => `Cancelled ${count(r.cancelled)} of ${counted(r.matched, "record")}.`,
+  request: () => ({ body: { topic, filter: [filter] } }), idle: (r) => !r.matched, outcome: (r) => `Cancelled ${count(r.cancelled)} of ${counted(r.matched, "record")}.`,
 });

@@ -1,10 +1,10 @@
 // The backup schedule, recent jobs, and the backups in the store that they use.
 import { h, say, bytes, count, duration, moment } from "./dom.js";
-import { heading, sections, table, refreshing } from "./live.js";
+import { heading, sections, pagedTable, refreshing } from "./live.js";
 
 export default function () {
   const schedule = h("p", { class: "summary" }), store = h("p", { class: "summary" });
-  const jobs = table([
+  const jobs = pagedTable([
     { title: "Started", text: (j) => moment(j.started_ms) },
     { title: "Job", text: (j) => (j.dry_run ? `${j.action} (dry run)` : j.action) },
     { title: "Backup", text: (j) => (j.dry_run && j.action === "create" ? "–" : j.id || "–") },
@@ -14,7 +14,7 @@ export default function () {
     { title: "Bytes", number: true, text: (j) => bytes(j.bytes) },
     { title: "Note", wrap: true, text: (j) => j.error || j.warning || "–", bad: (j) => j.error },
   ], (j) => j.job, "No jobs. Take a backup with teralog backup create.");
-  const backups = table([
+  const backups = pagedTable([
     { title: "Taken", text: (b) => (b.time_ms ? moment(b.time_ms) : "–") },
     { title: "Backup", text: (b) => b.id },
     { title: "State", wrap: true, text: (b) => (b.error ? `${b.state}: ${b.error}` : b.state), bad: (b) => b.error },

@@ -7,6 +7,8 @@ export function textOf(b) {
   return json.startsWith('"') && !b.decoded.cut ? JSON.parse(json) : json;
 }
 
+export const toHex = (bytes, between = "") => Array.from(bytes, (b) => b.toString(16).padStart(2, "0")).join(between);
+
 const formats = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 
 export const schemaName = ({ schema: s }) => `${formats[s.type]}${s.name ? ` ${s.name}` : ""}, schema ${s.id}`;

@@ -1,5 +1,5 @@
 // A chart of lines over the last minutes, drawn anew with every sample.
-import { h, s, say, clock } from "./dom.js";
+import { h, s, say, moment } from "./dom.js";
 
 const left = 64, right = 12, top = 10, bottom = 24, height = 180;
 
@@ -98,7 +98,7 @@ export function chart({ title, lines, write, span: longest, least, logarithmic =
   function explain(at) {
     tip.hidden = !at;
     if (!at) return;
-    tip.replaceChildren(h("div", {}, clock(at.wall ?? at.t)), ...lines.map((l, i) => h("div", { class: `s${l.colour ?? i + 1}` }, h("i"), `${l.name} `, h("b", {}, at.values[i] === null ? "–" : write(at.values[i])))));
+    tip.replaceChildren(h("div", {}, moment(at.wall ?? at.t)), ...lines.map((l, i) => h("div", { class: `s${l.colour ?? i + 1}` }, h("i"), `${l.name} `, h("b", {}, at.values[i] === null ? "–" : write(at.values[i])))));
     const x = across(at.t);
     tip.style.left = `${x > width / 2 ? x - tip.offsetWidth - 12 : x + 12}px`;
   }

@@ -1,9 +1,13 @@
 // Who is connected to any broker, busiest first.
 import { h, say, amount, byteRate, count, counted } from "./dom.js";
-import { heading, finder, table, refreshing } from "./live.js";
+import { heading, finder, pager, table, refreshing } from "./live.js";
+
+const size = 100; // rows a page
 
 export default function () {
-  const find = finder("user, name or address", () => refresh()), summary = h("p", { class: "summary" }, "Measuring…");
+  let clients = [];
+  const draw = () => (rows.draw(clients.slice(pages.skip, pages.skip + size), find.value), pages.draw(clients.length)), pages = pager(size, draw);
+  const find = finder("user, name or address", () => (pages.restart(), refresh())), summary = h("p", { class: "summary" }, "Measuring…");
   const rows = table([
     { title: "Client", wrap: true, text: (c) => c.client || "–" },
     { title: "User", text: (c) => c.user || "–" },
@@ -17,9 +21,10 @@ export default function () {
     { title: "Requests", number: true, text: (c) => `${amount(c.requests)}/s` },
   ], (c) => JSON.stringify([c.client, c.user, c.address, c.protocol, c.tls, c.software]), "No clients.");
   const { notice, refresh, tick } = refreshing("/api/clients", () => ({ find: find.value }), (a) => {
-    rows.draw(a.clients);
+    clients = a.clients ?? [];
+    draw();
     const missing = a.missing_nodes.length ? ` No response from node ${a.missing_nodes.join(", ")}.` : "";
-    say(summary, `${counted(a.connections, "connection")} in the cluster. Rates are measured over two seconds.${missing}`);
+    say(summary, `${counted(a.connections, "connection")} in the cluster. The 500 busiest clients that match are listed. Rates are measured over two seconds.${missing}`);
   });
-  return { element: h("div", {}, heading("Clients", find), notice, rows.element, summary), tick };
+  return { element: h("div", {}, heading("Clients", find), notice, rows.element, pages.element, summary), tick };
 }

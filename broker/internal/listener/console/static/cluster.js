@@ -1,6 +1,6 @@
 // The cluster page: brokers, partitions that lack replicas, and this broker's followers.
 import { h, say, keyed, count, byteRate, duration } from "./dom.js";
-import { heading, sections, table, refreshing } from "./live.js";
+import { heading, sections, pagedTable, refreshing } from "./live.js";
 
 const known = (n, format = count) => (n < 0 ? "unknown" : format(n));
 const name = (row) => `${row.topic}/${row.partition}`;
@@ -8,7 +8,7 @@ const name = (row) => `${row.topic}/${row.partition}`;
 export default function () {
   let last = null;
   const facts = h("dl", { class: "facts panel" });
-  const brokers = table([
+  const brokers = pagedTable([
     { title: "Node", text: (b) => (b.node === last.node ? `${b.node} (this one)` : b.node) },
     { title: "State", wrap: true, text: (b) => (b.reason ? `${b.state}: ${b.reason}` : b.state), bad: (b) => b.state === "down" },
     { title: "Role", text: (b) => (b.node === last.controller ? "controller" : b.voter ? "voter" : "observer") },
@@ -18,14 +18,14 @@ export default function () {
     { title: "Replicas", number: true, text: (b) => count(b.replicas) },
     { title: "In sync", number: true, text: (b) => count(b.in_sync), bad: (b) => b.in_sync < b.replicas },
   ], (b) => b.node, "Brokers register after teralog cluster upgrade.");
-  const degraded = table([
-    { title: "Partition", text: name },
+  const degraded = pagedTable([
+    { title: "Partition", wrap: true, text: name },
     { title: "Leader", text: (p) => (p.leader < 0 ? "none" : p.leader), bad: (p) => p.leader < 0 },
     { title: "Replicas", text: (p) => p.replicas.join(", ") },
     { title: "In sync", text: (p) => p.isr.join(", ") || "none" },
   ], name, "All replicas are in sync.");
-  const followers = table([
-    { title: "Partition", text: name },
+  const followers = pagedTable([
+    { title: "Partition", wrap: true, text: name },
     { title: "Node", text: (f) => f.node },
     { title: "In sync", text: (f) => (f.in_sync ? "yes" : "no"), bad: (f) => !f.in_sync },
     { title: "Log end", number: true, text: (f) => known(f.end) },
@@ -54,6 +54,6 @@ export default function () {
   }
 
   const { notice, tick } = refreshing("/api/cluster", () => ({}), draw);
-  const tables = sections({ Brokers: brokers, "Under-replicated partitions": degraded, "Followers of this broker, slowest first": followers });
+  const tables = sections({ Brokers: brokers, "Under-replicated partitions, up to 100": degraded, "Followers of this broker, the 100 slowest": followers });
   return { element: h("div", {}, heading("Cluster"), notice, facts, tables), tick };
 }

@@ -16,9 +16,12 @@ export function setActionsOff(why) {
   document.querySelectorAll("button.action").forEach(enable);
 }
 
-// actionButton opens the dialog that describe returns. done runs after each attempt.
-export const actionButton = (label, describe, done) =>
-  enable(h("button", { type: "button", class: "action", onclick: () => open(describe(), done) }, label));
+// actionButton opens the dialog that describe returns, or resolves to. done runs after each attempt.
+export function actionButton(label, describe, done) {
+  const failed = (error) => ({ title: label, request() { throw error; } });
+  const onclick = () => Promise.resolve(describe()).catch(failed).then((action) => document.querySelector("dialog[open]") || open(action, done));
+  return enable(h("button", { type: "button", class: "action", onclick }, label));
+}
 
 function field({ label, value = "", narrow, ...properties }) {
   const input = h(properties.rows ? "textarea" : "input", { autocomplete: "off", spellcheck: "false", ...properties });
@@ -28,8 +31,9 @@ function field({ label, value = "", narrow, ...properties }) {
 }
 
 // An action is {title, verb, path, fields?, danger?, request(values), details?(response),
-// outcome(response)}. request returns {parameters?, body}, or throws.
-function open({ title, verb, path, fields = [], danger, request, details, outcome }, done) {
+// idle?(response), outcome(response)}. idle says that a preview has found nothing to do.
+// request returns {parameters?, body}, or throws.
+function open({ title, verb, path, fields = [], danger, request, details, idle, outcome }, done) {
   const inputs = h("fieldset", { hidden: !fields.length, oninput: () => show(null) }, fields.map(field));
   const effect = h("div", { class: "effect", role: "status" });
   const preview = h("button", { type: "submit", class: "first" }, "Preview");
@@ -58,17 +62,18 @@ function open({ title, verb, path, fields = [], danger, request, details, outcom
   async function dryRun(values) {
     const { parameters, body } = request(values);
     const r = await ask(path, { ...parameters, dry_run: true }, body);
-    show({ parameters, body: r.confirm ?? body }, h("p", { class: "plan" }, r.summary), details?.(r), ...r.warnings.map((w) => notice("fair", w)),
+    show(idle?.(r) ? null : { parameters, body: r.confirm ?? body }, h("p", { class: "plan" }, r.summary), details?.(r), ...r.warnings.map((w) => notice("fair", w)),
       h("p", { class: "note" }, "Nothing has been changed yet."));
   }
 
   async function apply() {
     try {
-      show(null, notice("good", outcome(await ask(path, previewed.parameters, previewed.body))));
+      const r = await ask(path, previewed.parameters, previewed.body);
+      show(null, r.shortfall ? notice("fair", `${outcome(r)} ${r.shortfall}`) : notice("good", outcome(r)));
       inputs.hidden = preview.hidden = true;
       say(close, "Done");
     } catch (error) {
-      const doubt = !error.body || error.body.indefinite;
+      const doubt = !error.body || (error.body.indefinite && !error.body.shortfall);
       show(null, notice("bad", error.message), doubt && notice("fair", "It may have taken effect, in whole or in part. Check before you repeat it."));
     }
     done?.();
@@ -76,5 +81,5 @@ function open({ title, verb, path, fields = [], danger, request, details, outcom
 
   document.body.append(dialog);
   dialog.showModal();
-  if (!fields.length) attempt(dryRun);
+  if (fields.every((f) => f.type === "checkbox")) attempt(dryRun);
 }

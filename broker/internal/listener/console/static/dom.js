@@ -68,22 +68,24 @@ export class Refusal extends Error {
 
 const readTimeout = 10_000, actionTimeout = 35_000; // ms
 
+// link adds those parameters to an address that are not empty.
+export function link(address, parameters) {
+  const query = String(new URLSearchParams(Object.entries(parameters).filter(([, value]) => (value ?? "") !== "")));
+  return query ? `${address}?${query}` : address;
+}
+
 // ask returns what the broker answers to an address with parameters, of which
 // empty ones are left out. Its error is a Refusal, or says that there was no
 // answer. With a payload it posts that as JSON.
 export async function ask(address, parameters = {}, payload) {
-  const query = new URLSearchParams();
-  for (const [name, value] of Object.entries(parameters)) {
-    if (value !== "" && value !== null && value !== undefined) query.set(name, value);
-  }
-  const text = query.toString();
   const given = new AbortController();
   const up = setTimeout(() => given.abort(), payload ? actionTimeout : readTimeout);
   const post = payload && { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(payload) };
   let response, body;
   try {
     // A relative URL would inherit a user and password from the page's, which fetch refuses.
-    response = await fetch(location.origin + (text ? `${address}?${text}` : address), { signal: given.signal, cache: "no-store", ...post });
+    response = await fetch(location.origin + link(address, parameters), { signal: given.signal, cache: "no-store", ...post });
+    if (response.headers.get("Content-Type") === "application/octet-stream") return new Uint8Array(await response.arrayBuffer());
     body = await response.text();
   } catch {
     throw new Error("The broker did not respond.");
@@ -99,6 +101,11 @@ export async function ask(address, parameters = {}, payload) {
 const whole = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
 
 export const count = (n) => whole.format(n);
+
+// ungrouped undoes count, so that a shown offset can be pasted. Other text stays.
+export const ungrouped = (text) => text.trim().replace(/^\d{1,3}(,\d{3})+$/, (digits) => digits.replaceAll(",", ""));
+
+export const cut = (text, most = 120) => (text.length > most ? `${text.slice(0, most)}…` : text);
 
 export const counted = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 
@@ -141,24 +148,10 @@ export function duration(seconds) {
   return `${Math.round(seconds / 86400)} d`;
 }
 
-const two = (n) => String(n).padStart(2, "0");
-
-// moment writes a time of this machine, the number itself if it is none.
+// moment writes a time in UTC, in a form that every field for a time takes.
 export function moment(ms) {
   const t = new Date(ms);
-  if (Number.isNaN(t.getTime())) return String(ms);
-  return `${t.getFullYear()}-${two(t.getMonth() + 1)}-${two(t.getDate())} ${clock(ms)}.${String(t.getMilliseconds()).padStart(3, "0")}`;
-}
-
-export function clock(ms) {
-  const t = new Date(ms);
-  return `${two(t.getHours())}:${two(t.getMinutes())}:${two(t.getSeconds())}`;
-}
-
-// utc is moment for everybody, to be shown on top of it.
-export function utc(ms) {
-  const t = new Date(ms);
-  return Number.isNaN(t.getTime()) ? `${ms} ms` : `${t.toISOString()} · ${ms} ms`;
+  return Number.isNaN(t.getTime()) ? String(ms) : t.toISOString().replace("T", " ").replace("Z", " UTC");
 }
 
 // ago says how long before now a time was.
@@ -167,3 +160,5 @@ export function ago(ms, now) {
   const s = (now - ms) / 1000;
   return s < -2 ? `in ${duration(-s)}` : s < 2 ? "just now" : s < 120 ? `${Math.round(s)} s ago` : `${duration(s)} ago`;
 }
+
+export const when = (ms) => `${moment(ms)} (${ago(ms, Date.now())})`;

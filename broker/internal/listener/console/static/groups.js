@@ -1,11 +1,12 @@
 // Consumer groups and share groups, and the lag of one over time.
-import { h, ask, say, amount, bytes, count, duration, moment } from "./dom.js";
+import { h, ask, say, amount, bytes, count, counted, duration, moment } from "./dom.js";
 import { chart } from "./chart.js";
-import { heading, subheading, sections, table, reasonList, refreshing } from "./live.js";
+import { heading, subheading, sections, finder, pager, table, pagedTable, reasonList, refreshing } from "./live.js";
 import { actionButton } from "./dialog.js";
 import { alterGroup, seek } from "./actions.js";
 import { shown } from "./bytes.js";
-import { origin } from "./dead-letters.js";
+import { lettersOf } from "./dead-letters.js";
+import { origin } from "./letter-actions.js";
 
 const lagColumns = [
   { title: "Lag", number: true, text: (r) => (r.status && r.status !== "OK" ? r.status : (r.lag_complete === false ? "≥ " : "") + count(r.lag)) },
@@ -13,31 +14,31 @@ const lagColumns = [
   { title: "Behind by", number: true, text: (r) => duration(r.lag_ms / 1000) },
 ];
 
-export const groupTable = (empty) => table([
+export const groupColumns = [
   { title: "Group", wrap: true, text: (g) => g.name, link: (g) => `#/groups/${encodeURIComponent(g.name)}` },
   { title: "Kind", text: (g) => g.kind },
   { title: "State", text: (g) => g.state },
   { title: "Members", number: true, text: (g) => count(g.member_count) },
   ...lagColumns,
-], (g) => g.name, empty);
+];
 
 function allGroups() {
-  const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find groups" }), summary = h("p", { class: "summary" });
-  const rows = groupTable("No groups.");
-  const { notice, refresh, tick } = refreshing("/api/groups", () => ({ find: find.value }), (list) => {
-    rows.draw(list.groups);
-    say(summary, `${count(list.groups.length)} of ${count(list.total)} shown.${list.incomplete ? " A coordinator did not respond, so some may be missing." : ""}`);
+  const pages = pager(50, () => refresh()), find = finder("part of a name", pages.restart), rows = table(groupColumns, (g) => g.name, "No groups.");
+  const gaps = h("p", { class: "summary", hidden: true }, "A coordinator did not respond, so some may be missing.");
+  const { notice, refresh, tick } = refreshing("/api/groups", () => ({ find: find.value, skip: pages.skip }), (list) => {
+    rows.draw(list.groups, find.value);
+    pages.draw(list.total);
+    gaps.hidden = !list.incomplete;
   });
-  find.addEventListener("input", refresh);
-  return { element: h("div", {}, heading("Groups", find), notice, rows.element, summary), tick };
+  return { element: h("div", {}, heading("Groups", find), notice, rows.element, pages.element, gaps), tick };
 }
 
 // A share group's partitions have no owner, but unfinished records in several states.
 function partitionTable(kind) {
   const records = (title, key) => ({ title, number: true, text: (p) => count(p.share?.[key] ?? 0) });
-  const name = { title: "Partition", text: (p) => `${p.topic}/${p.partition}` };
+  const name = { title: "Partition", wrap: true, text: (p) => `${p.topic}/${p.partition}` };
   const offset = { title: "Offset", number: true, text: (p) => (p.offset < 0 ? "–" : count(p.offset)) };
-  const columns = kind !== "share" ? [name, { title: "Member", text: (p) => p.member || "–" }, offset, ...lagColumns] : [
+  const columns = kind !== "share" ? [name, { title: "Member", wrap: true, text: (p) => p.member || "–" }, offset, ...lagColumns] : [
     name, offset, ...lagColumns,
     { title: "Window", text: ({ share: s }) => (s?.window_full ? "full" : s?.awaits_older_partitions ? "awaits older partitions" : "open"), bad: (p) => p.share?.window_full },
     records("Locked", "locked"), records("Backing off", "backing_off"), records("Parked", "parked"), records("Dead-lettering", "dead_lettering"),
@@ -53,14 +54,14 @@ const letterOf = (k) => `${k.topic}/${k.partition}@${k.offset}`;
 // be audited, so it is repeated only for a letter that has not been looked for.
 function keyNames() {
   const names = new Map();
-  return async ({ waiting = [], dead_letter_topic: topic }) => {
+  return async ({ waiting, dead_letter_topic: topic }) => {
     if (waiting.every((k) => names.has(letterOf(k)))) return names;
     for (const k of waiting) names.set(letterOf(k), names.get(letterOf(k)));
-    for (let pages = 0, offset = 0; pages < 4; pages++) {
-      const page = await ask("/api/dead-letters", { topic, offset }).catch(() => ({ letters: [] }));
+    for (let pages = 0, from = {}; pages < 4; pages++) {
+      const page = await ask("/api/dead-letters", { topic, ...from }).catch(() => ({ letters: [] }));
       for (const l of page.letters) if (names.has(origin(l))) names.set(origin(l), shown(l.key));
       if (!page.more) break;
-      offset = page.next;
+      from = { offset: page.next, resume: page.resume };
     }
     return names;
   };
@@ -68,11 +69,11 @@ function keyNames() {
 
 function waitingTable() {
   const place = (k) => `${k.topic}/${k.partition}`;
-  return table([
+  return pagedTable([
     { title: "Key", wrap: true, text: (k) => k.key ?? "–" },
-    { title: "Partition", text: place },
+    { title: "Partition", wrap: true, text: place },
     { title: "Behind the dead letter of", text: (k) => (k.offset < 0 ? "a lost record" : `offset ${count(k.offset)}`),
-      link: (k) => `#/records?${new URLSearchParams({ topic: k.topic, partition: k.partition, offset: Math.max(k.offset, 0) })}` },
+      link: (k) => lettersOf(k.letters, { filter: k.offset < 0 ? "" : `offset=${k.offset}` }) },
     { title: "Waiting records", number: true, text: (k) => count(k.records) },
   ], (k) => `${place(k)}/${k.offset}/${k.rank}`, "None.");
 }
@@ -81,14 +82,13 @@ function oneGroup(name) {
   const plot = (title, write, least, value) => ({ value, ...chart({ title, lines: [{ name: "lag" }], write, least, span: 600000, apart: 30000 }) });
   const plots = [plot("Records", amount, 10, (s) => s.lag), plot("Bytes", bytes, 1000, (s) => s.lag_bytes), plot("Time behind", duration, 1, (s) => s.lag_ms / 1000)];
   const tables = {
-    Partitions: partitionTable("consumer"),
-    Members: table([
-      { title: "Member", text: (m) => m.id },
+    Members: pagedTable([
+      { title: "Member", wrap: true, text: (m) => m.id },
       { title: "Instance", text: (m) => m.instance || "–" },
-      { title: "Client", text: (m) => `${m.client} at ${m.host}` },
+      { title: "Client", wrap: true, text: (m) => `${m.client} at ${m.host}` },
       { title: "Status", text: (m) => (m.overdue ? "heartbeat overdue" : m.blocking ? "blocks the rebalance" : "active") },
     ], (m) => m.id, "No members."),
-    Rebalances: table([
+    Rebalances: pagedTable([
       { title: "Ended", text: (r) => moment(r.time) },
       { title: "Took", number: true, text: (r) => duration(r.duration_ms / 1000) },
       { title: "Cause", wrap: true, text: (r) => r.cause },
@@ -99,18 +99,27 @@ function oneGroup(name) {
     ], (s) => s.name, "No settings of its own that you may see."),
   };
   const summary = h("p", { class: "summary" }), reasons = reasonList();
-  const keys = waitingTable(), namesOf = keyNames(), waiting = h("div", { hidden: true }, sections({ "Keys that have waited longest": keys }));
-  const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name }), (g) => {
-    reasons.draw(g.reasons);
+  const keys = waitingTable(), namesOf = keyNames(), blocked = h("span"), letters = h("a", {}, "Open the dead letters");
+  const waiting = h("section", { hidden: true }, h("h2", {}, "Blocked keys"), h("p", { class: "summary" }, blocked, letters), keys.element);
+  const pages = pager(200, () => refresh()), find = finder("partition or member", pages.restart), search = h("div", { class: "controls find" }, find);
+  let partitions = partitionTable("consumer");
+  const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name, find: find.value, skip: pages.skip }), (g) => {
+    reasons.draw(g.reasons?.filter((r) => !r.kind.startsWith("waiting_key"))); // the table has those
     waiting.hidden = !g.waiting;
-    namesOf(g).then((names) => keys.draw(g.waiting?.map((k, rank) => ({ ...k, rank, key: names.get(letterOf(k)) }))));
-    if (g.kind !== tables.Partitions.kind) {
-      const next = partitionTable(g.kind);
-      tables.Partitions.element.replaceWith(next.element);
-      tables.Partitions = next;
+    if (g.waiting) {
+      say(blocked, `Dead letters block ${counted(g.waiting_keys, "key")}${g.waiting_keys > g.waiting.length ? `; these ${g.waiting.length} have waited longest` : ""}. `);
+      letters.href = lettersOf(g.dead_letter_topic);
+      namesOf(g).then((names) => keys.draw(g.waiting.map((k, rank) => ({ ...k, rank, key: names.get(letterOf(k)), letters: g.dead_letter_topic }))));
     }
-    const cut = g.partitions?.length < g.partition_count ? ` Of ${count(g.partition_count)} partitions, those that lag most are shown.` : "";
-    say(summary, `${g.kind === "share" ? "Queue. " : ""}State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.${cut}`);
+    if (g.kind !== partitions.kind) {
+      const next = partitionTable(g.kind);
+      partitions.element.replaceWith(next.element);
+      partitions = next;
+    }
+    partitions.draw(g.partitions, find.value);
+    pages.draw(g.partition_count);
+    search.hidden = g.partition_count <= 50 && !find.value;
+    say(summary, `${g.kind === "share" ? "Queue. " : ""}State: ${g.state}. Lag in records: ${lagColumns[0].text(g)}. Coordinator: broker ${g.coordinator}.`);
     // The coordinator samples rarely, so its last sample alone would contradict the tables.
     const samples = [...(g.history ?? [])];
     if (g.lag_complete) samples.push({ ...g, time: Math.max(g.now, samples.at(-1)?.time ?? 0) });
@@ -118,8 +127,9 @@ function oneGroup(name) {
     for (const [title, t] of Object.entries(tables)) t.draw(g[title.toLowerCase()]);
   });
   const buttons = [actionButton("Alter", () => alterGroup(name), refresh), actionButton("Move offsets", () => seek(name), refresh)];
-  const element = h("div", {}, subheading("Groups", name, ...buttons), notice, summary, reasons.element,
-    h("div", { class: "charts" }, plots.map((p) => p.element)), sections(tables), waiting);
+  const element = h("div", {}, subheading("Groups", name, ...buttons), notice, waiting, summary, reasons.element,
+    h("div", { class: "charts" }, plots.map((p) => p.element)),
+    sections({ Partitions: { element: h("div", {}, search, partitions.element, pages.element) }, ...tables }));
   return { element, tick, end: () => plots.forEach((p) => p.end()) };
 }
 

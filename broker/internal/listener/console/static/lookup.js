@@ -76,6 +76,7 @@ export class Lookup {
   async findRecords(window) {
     let began;
     await this.matches(this.topic, "", [...window, ["clock", "append"], ["isolation", "read_uncommitted"]], (page) => {
+      if (window === this.window) Object.assign(this, { from: page.from, to: page.to }); // as the broker has understood them
       began ??= Math.max(page.now - skew, page.from ?? 0);
       this.indexed = page.indexed;
       // Retries, dead letters and delays have the keys of this topic.
@@ -93,7 +94,7 @@ export class Lookup {
     const ours = (r) => r.transaction !== "aborted" && (kind === "delay" || kind === "invalid" || r.history?.topic === this.topic);
     return this.optional(route ? `The delays of ${topic}` : topic, () => this.matches(topic, route, route ? [] : [["isolation", "read_uncommitted"]], (page) => {
       for (const r of page.records.filter(ours)) {
-        const place = r.id ?? `${topic}/${r.partition}@${r.offset}`;
+        const place = r.id ?? `${topic}/${r.partition}@${r.letter ?? r.offset}`;
         this.copies.set(place, { ...r, topic, kind, place });
       }
     }));

@@ -1,7 +1,7 @@
 // The page as a whole: which part is shown, whether the broker answers, and the
 // overview, which is asked for every second whatever is shown. A user who may not
 // describe the cluster gets the session instead, and the pages of its own topics.
-import { h, ask, say, visible, clock, Refusal } from "./dom.js";
+import { h, ask, say, keyed, visible, moment, Refusal } from "./dom.js";
 import { problems, watchHealth } from "./health.js";
 import { watchBrokers } from "./brokers.js";
 import { setActionsOff } from "./dialog.js";
@@ -109,8 +109,8 @@ function fail(error) {
   if (!lost) lost = Date.now();
   const why = error instanceof Refusal ? error.message : "no response";
   away.hidden = false;
-  const old = answered ? `The data shown is from ${clock(answered)}. ` : "";
-  say(away, `The broker has been unavailable since ${clock(lost)}: ${why}. ${old}Retrying every second.`);
+  const old = answered ? `The data shown is from ${moment(answered)}. ` : "";
+  say(away, `The broker has been unavailable since ${moment(lost)}: ${why}. ${old}Retrying every second.`);
   say(standing, "unavailable");
   standing.className = "pill bad";
 }
@@ -142,6 +142,16 @@ async function turn() {
   setTimeout(turn, every);
 }
 
+// suggest offers the names of topics to a field with list="topics".
+async function suggest({ target }) {
+  if (target.list?.id !== "topics") return;
+  const find = target.value, { rows } = await ask("/api/topics", { find, limit: 20 }).catch(() => ({ rows: [] }));
+  if (find === target.value) keyed(target.list, rows, (t) => t.name, (t) => h("option", { value: t.name }));
+}
+
+addEventListener("focusin", suggest);
+addEventListener("input", suggest);
+document.querySelector(".skip").addEventListener("click", (e) => (e.preventDefault(), main.focus())); // the address names the page
 logout.addEventListener("click", () => ask("/logout", {}, {}).then(() => location.reload(), (error) => alert(error.message)));
 addEventListener("hashchange", () => {
   show();

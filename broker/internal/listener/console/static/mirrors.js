@@ -1,9 +1,9 @@
 // The mirrors that copy other clusters' topics into this one.
 import { h, count, duration } from "./dom.js";
-import { heading, table, refreshing } from "./live.js";
+import { heading, pagedTable, refreshing } from "./live.js";
 
 export default function () {
-  const rows = table([
+  const rows = pagedTable([
     { title: "Mirror", wrap: true, text: (m) => m.name },
     { title: "State", text: (m) => m.state, bad: (m) => m.state === "failed" },
     { title: "Source", text: (m) => (m.source ?? ["this cluster"]).join(", ") },

@@ -1,7 +1,7 @@
 // The overview: the cluster's health, traffic, brokers and events, and the details of one broker.
-import { h, say, keyed, bytes, byteRate, amount, count, counted, duration, moment, clock, ago, utc } from "./dom.js";
+import { h, say, keyed, bytes, byteRate, amount, count, counted, duration, moment, ago } from "./dom.js";
 import { chart } from "./chart.js";
-import { table } from "./live.js";
+import { pagedTable } from "./live.js";
 import { cluster, history } from "./brokers.js";
 import { findings, problems, showFindings } from "./health.js";
 
@@ -41,6 +41,7 @@ const write = (v, unit) => (unit === "bytes" ? bytes(v) : count(v));
 export function overview() {
   const tiles = { well: tile("State"), in: tile("Produced"), out: tile("Fetched"), latency: tile("Produce P99"), hosted: tile("Topics", "#/topics") };
   const [reasons, problemList, warningList] = ["bad", "bad", "fair"].map((colour) => h("ul", { class: `notice reasons ${colour}`, hidden: true }));
+  const service = h("p", { role: "status", hidden: true });
   const throughput = chart({ title: "Throughput", lines: [{ name: "produced" }, { name: "fetched" }], write: byteRate, span, least: 10 });
   const latency = chart({ title: "Produce latency", lines: [{ name: "P50", colour: 3 }, { name: "P99", colour: 2 }], write: duration, span, least: 0.0001, logarithmic: true });
   const rates = chart({ title: "Records produced, requests", lines: [{ name: "records" }, { name: "requests", colour: 3 }], write: (v) => `${amount(v)}/s`, span, least: 0.1 });
@@ -48,13 +49,13 @@ export function overview() {
   const refused = h("tbody"), recovery = h("ol", { class: "lines" }), events = h("ol", { class: "lines events" });
   const start = h("p", { class: "lead" });
   const eventsPanel = panel("Events", "of all brokers, newest first", events);
-  const brokers = table(brokerColumns, (b) => b.node, "No broker has responded yet.");
+  const brokers = pagedTable(brokerColumns, (b) => b.node, "No broker has responded yet.");
   const choice = h("select", { "aria-label": "Broker", onchange: () => tick(local) });
   let local = null; // the overview of the broker that serves the page
   eventsPanel.classList.add("feed");
   const element = h("div", { class: "overview" },
     h("h1", { class: "hidden" }, "Overview"),
-    reasons, problemList, warningList,
+    service, reasons, problemList, warningList,
     h("div", { class: "tiles" }, Object.values(tiles).map((t) => t.element)),
     h("div", { class: "charts" }, throughput.element, latency.element, rates.element),
     brokers.element, eventsPanel,
@@ -75,6 +76,7 @@ export function overview() {
     const all = cluster?.brokers.length ? cluster.brokers : [o];
     local = o;
     state(tiles.well, o);
+    showService(service);
     showFindings(problemList, "problem");
     showFindings(warningList, "warning");
     reasons.hidden = o.ready;
@@ -108,12 +110,23 @@ export function overview() {
 
   function showEvents(overviews, now) {
     const all = overviews.flatMap((o) => o.events.map((e) => ({ ...e, node: o.node }))).sort((a, b) => Date.parse(b.time) - Date.parse(a.time) || b.seq - a.seq);
-    keyed(events, all, (e) => `${e.node} ${e.seq} ${e.time}`, (e) => h("li", {}, h("time", { title: utc(Date.parse(e.time)) }, clock(Date.parse(e.time))), h("small", { class: "none" }, `node ${e.node}`), h("b", {}, e.kind), h("span", {}, fieldsOf(e)), h("small", { class: "ago" })),
+    keyed(events, all, (e) => `${e.node} ${e.seq} ${e.time}`, (e) => h("li", {}, h("time", {}, moment(Date.parse(e.time))), h("small", { class: "none" }, `node ${e.node}`), h("b", {}, e.kind), h("span", {}, fieldsOf(e)), h("small", { class: "ago" })),
       (e, v) => say(e.lastChild, ago(Date.parse(v.time), now)));
     if (!all.length) keyed(events, ["none"], (x) => x, () => h("li", { class: "none" }, "No event yet."));
   }
 
   return { element, tick, end: () => [throughput, latency, rates].forEach((c) => c.end()) };
+}
+
+// showService says, while a broker is down, what that means for the clients.
+function showService(element) {
+  element.hidden = !cluster?.brokers.length || !(cluster.missing_nodes.length || cluster.unwritable);
+  if (element.hidden) return;
+  const { missing_nodes: missing, unreadable, unwritable, health } = cluster, of = (n) => `${count(n)} of ${counted(health.partitions, "partition")}`;
+  const reads = unreadable ? `Reads fail in ${of(unreadable)}` : "Reads still work";
+  const effect = unwritable ? `${reads}, and writes fail or wait in ${of(unwritable)}, counting the cluster's own.` : "Reads and writes still work in every partition.";
+  element.className = `notice ${unwritable ? "bad" : "fair"}`;
+  say(element, `${missing.length ? `No response from node ${missing.join(", ")}. ` : ""}${effect}`);
 }
 
 function partitionsText({ offline, under_replicated: degraded }) {

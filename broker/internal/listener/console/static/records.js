@@ -1,35 +1,33 @@
 // Records of one partition or of all: by offset, by time or from an end, those that match,
 // a page at a time and back and forth.
-import { h, say, keyed, ask, bytes, count, moment, utc } from "./dom.js";
-import { schemaName, textOf } from "./bytes.js";
+import { h, say, keyed, ask, link, bytes, count, counted, moment, ungrouped } from "./dom.js";
+import { schemaName, textOf, toHex } from "./bytes.js";
 import { pretty } from "./json.js";
 import { heading } from "./live.js";
-import { filterExample, filterHelp, undecided } from "./filter.js";
+import { filterField, undecided } from "./filter.js";
 import { actionButton } from "./dialog.js";
 import { produce } from "./actions.js";
+import { lettersOf } from "./dead-letters.js";
 
 const every = 1900; // ms between two looks for new records
 const most = 200; // records shown
 
 export function records(query) {
-  const names = h("datalist", { id: "topics" });
-  const field = (name, properties, label, help, width) => {
-    const input = h("input", { name, value: query.get(name) ?? "", autocomplete: "off", spellcheck: "false", ...properties });
-    return { input, element: h("label", { title: help, class: width }, h("span", {}, label), input) };
+  const field = (name, label, properties, width) =>
+    h("label", { class: width }, h("span", {}, label), h("input", { name, value: query.get(name), autocomplete: "off", spellcheck: "false", ...properties }));
+  const starts = { // each is needed by the place of its name
+    offset: field("offset", "Offset", { inputmode: "numeric", placeholder: "0" }),
+    time: field("time", "Time in UTC", { placeholder: "-15m or 2026-01-31 10:00" }),
+    ...(query.has("letter") && { letter: field("letter", "First offset of the dead letter", { inputmode: "numeric" }) }),
   };
-  const topic = field("topic", { list: "topics", required: true, placeholder: "name", oninput: () => suggest() }, "Topic", null, "w5");
-  const partition = field("partition", { type: "number", min: "0", step: "1", placeholder: "all" }, "Partition", null, "w2");
-  const place = h("select", { name: "at", onchange: () => follow() },
-    ...[["newest", "the newest"], ["oldest", "the oldest"], ["offset", "at offset"], ["time", "at time"]].map(([v, t]) => h("option", { value: v, selected: (query.get("at") ?? (query.has("offset") ? "offset" : query.has("time") ? "time" : "newest")) === v }, t)));
-  const offset = field("offset", { inputmode: "numeric", pattern: "[0-9]*", placeholder: "0" }, "Offset");
-  const time = field("time", { placeholder: "-15m or 2026-01-31T10:00:00Z" }, "Time", "the first record at or after it: -15m, 2026-01-31, 2026-01-31T10:00:00Z, or seconds or ms since 1970");
-  const key = field("key", { placeholder: "any" }, "Key", "the whole key; * at its beginning or end stands for anything", "left");
-  const header = field("header", { placeholder: "any" }, "Header", "NAME or NAME=VALUE; * at the beginning or end of the value stands for anything");
-  const value = field("value", { placeholder: "any" }, "Value", "the whole value; * at its beginning or end stands for anything", "w4");
-  const filter = field("filter", { placeholder: filterExample }, "Filter", filterHelp, "wide");
-  const form = h("form", { class: "panel search", onsubmit: (e) => (e.preventDefault(), go()) },
-    topic.element, names, partition.element, h("label", { class: "w2" }, h("span", {}, "Show"), place), offset.element, time.element,
-    key.element, header.element, value.element, filter.element, h("button", { type: "submit", class: "first w2" }, "Show"));
+  const chosen = query.get("at") ?? Object.keys(starts).find((name) => query.has(name));
+  const place = h("select", { name: "at", onchange: () => showStart() },
+    ["newest", "oldest", ...Object.keys(starts)].map((value) => h("option", { value, selected: value === chosen }, starts[value] ? `at ${value}` : `the ${value}`)));
+  const form = h("form", { class: "panel search", onsubmit: (e) => (e.preventDefault(), submit()) },
+    field("topic", "Topic", { list: "topics", required: true, placeholder: "name" }, "w5"), field("partition", "Partition", { type: "number", min: "0", step: "1", placeholder: "all" }, "w2"),
+    h("label", { class: "w2" }, h("span", {}, "Show"), place), Object.values(starts),
+    field("key", "The whole key, or a pattern such as order-*", { placeholder: "any" }, "left"), field("header", "Header: NAME, NAME=VALUE or NAME=PATTERN", { placeholder: "any" }, "w5"),
+    filterField(query.get("filter") ?? (query.get("value") && `value~${query.get("value").replace(/^\*|\*$/g, "")}`)), h("button", { type: "submit", class: "first w2" }, "Show"));
 
   const error = h("p", { class: "notice bad", role: "alert", hidden: true });
   const damaged = h("ul", { class: "notice bad reasons", hidden: true });
@@ -43,50 +41,49 @@ export function records(query) {
   const result = h("div", { hidden: true }, damaged,
     h("div", { class: "pager" }, older, where, newer, onward, following),
     h("div", { class: "panel" }, body));
-  const element = h("div", {}, heading("Records", actionButton("Produce", () => produce(chosen().topic), () => page && start())), form, error, result);
+  const element = h("div", {}, heading("Records", actionButton("Produce", () => produce(form.elements.topic.value.trim()), () => page && start())), form, error, result);
   let page = null, asked = 0, at = 0, tail = false; // tail: what is shown are the newest
-  let searched = ""; // the form that page is the result of
+  let search = null; // the form as it was at Show
 
-  const chosen = () => ({ topic: topic.input.value.trim(), partition: partition.input.value, key: key.input.value, header: header.input.value, value: value.input.value, filter: filter.input.value });
-
-  function follow() { // the field that the choice of a place needs
-    offset.element.hidden = place.value !== "offset";
-    time.element.hidden = place.value !== "time";
+  function showStart() { // a disabled field is neither checked nor submitted
+    for (const [name, label] of Object.entries(starts)) label.hidden = label.control.disabled = place.value !== name;
   }
 
-  async function suggest() {
-    const { rows } = await ask("/api/topics", { find: topic.input.value.trim(), limit: 20 }).catch(() => ({ rows: [] }));
-    keyed(names, rows, (t) => t.name, (t) => h("option", { value: t.name }));
+  function show() {
+    search = Object.fromEntries(new FormData(form));
+    page = null;
+    start();
   }
 
-  // go puts what the form says into the address, so that it can be passed on.
-  function go() {
-    const p = new URLSearchParams(Object.entries({ ...chosen(), at: place.value, [place.value]: place.value === "offset" ? offset.input.value || "0" : place.value === "time" ? time.input.value : "" }).filter(([, v]) => v !== ""));
-    const next = `#/records?${p}`;
-    if (next === location.hash) start();
-    else history.replaceState(null, "", next), start();
+  // submit also puts the search into the address, so that it can be passed on.
+  function submit() {
+    show();
+    history.replaceState(null, "", link("#/records", search));
   }
 
-  const first = () => (place.value === "oldest" ? {} : place.value === "offset" ? { offset: offset.input.value || 0 } : place.value === "time" ? { time: time.input.value || "-0s" } : { before: Number.MAX_SAFE_INTEGER });
-  const start = () => look(first(), place.value === "newest");
+  const first = () => ({
+    newest: { before: Number.MAX_SAFE_INTEGER }, oldest: {}, time: { time: search.time || "now" },
+    offset: { offset: ungrouped(search.offset || "0") }, letter: { letter: search.letter },
+  })[search.at];
+  const start = () => look(first(), search.at === "newest");
 
   // look shows the records from somewhere. newest says that they are the newest;
   // more, that they add to those shown.
   async function look(from, newest = false, more = false) {
-    const mine = ++asked, search = chosen();
+    const mine = ++asked, { topic, partition, key, header, filter } = search;
     at = Date.now();
     result.classList.add("busy");
+    result.inert = !page; // its buttons belong to an earlier search
     try {
-      const answer = await ask("/api/records", { ...search, partition: partition.input.value || "all", isolation: "read_uncommitted", ...from });
+      const answer = await ask("/api/records", { topic: topic.trim(), partition: partition || "all", key, header, filter, isolation: "read_uncommitted", ...from });
       if (mine !== asked) return;
       tail = newest;
-      draw(more && searched === JSON.stringify(search) ? joined(page, answer, newest) : answer);
-      searched = JSON.stringify(search);
+      draw(more ? joined(page, answer, newest) : answer);
     } catch (e) {
       if (mine !== asked) return;
       error.hidden = false;
       say(error, e.message);
-      if (!newest || !page) result.hidden = true;
+      if (!newest || !page || e.code === "UNKNOWN_TOPIC") result.hidden = true;
     } finally {
       if (mine === asked) result.classList.remove("busy");
     }
@@ -95,12 +92,12 @@ export function records(query) {
   function draw(answer) {
     page = answer;
     error.hidden = true;
-    result.hidden = false;
+    result.hidden = result.inert = false;
     const all = answer.partition < 0;
     following.hidden = !tail || (all && Boolean(filtered()));
     older.hidden = newer.hidden = all;
     onward.hidden = !answer.resume;
-    keyed(body, tail ? answer.records.toReversed() : answer.records, (r) => `${answer.topic}/${answer.partition}/${r.partition}/${r.offset}/${undecoded(r)}`, (r) => row(answer, r), markTransaction);
+    keyed(body, search.at === "newest" ? answer.records.toReversed() : answer.records, (r) => `${answer.topic}/${answer.partition}/${r.partition}/${r.offset}/${undecoded(r)}`, (r) => row(answer, r), markTransaction);
     if (!answer.records.length) keyed(body, [answer], () => "none", () => h("p", { class: "none" }), (e) => say(e, nothing(answer)));
     const problems = [
       ...answer.damaged.map((d) => `Offsets ${d.from} to ${d.to - 1} of partition ${d.partition} cannot be read: ${d.why}.`),
@@ -109,12 +106,15 @@ export function records(query) {
     ];
     damaged.hidden = !problems.length;
     keyed(damaged, problems, (p) => p, (p) => h("li", {}, p));
-    say(where, `${text(answer)}${answer.indexed ? ", with the index" : ""}${answer.stopped ? "; the search paused at its work limit" : ""}`);
+    say(where, [
+      text(answer), answer.time && `from ${moment(answer.time)}`, answer.indexed && "with the index",
+      answer.stopped && "paused at the limit of one search", answer.unsearched && `${counted(answer.unsearched, "partition")} not searched yet`,
+    ].filter(Boolean).join("; "));
     older.disabled = answer.from <= answer.start;
     newer.disabled = answer.to >= answer.committed;
   }
 
-  const filtered = () => key.input.value || header.input.value || value.input.value || filter.input.value;
+  const filtered = () => search.key || search.header || search.filter;
   const unfinished = () => Boolean(filtered() && page.stopped);
   const text = (a) => a.partition < 0 ? `${count(a.records.length)} shown, ${count(a.looked)} examined across all partitions` : `${filtered() ? `${count(a.records.length)} of ${count(a.looked)} examined, ` : ""}offsets ${a.from} to ${Math.max(a.to - 1, a.from)} of ${a.start} to ${Math.max(a.committed - 1, a.start)}`;
   function nothing(a) {
@@ -130,9 +130,8 @@ export function records(query) {
     return filtered() ? look({ offset: page.to, limit: most }, true, true) : look(first(), true);
   }
 
-  follow();
-  if (topic.input.value) start();
-  else suggest();
+  showStart();
+  if (query.get("topic")) show();
   return { element, tick };
 }
 
@@ -174,7 +173,7 @@ export function row(page, r) {
   } },
   h("summary", {},
     h("span", { class: "offset" }, page.partition < 0 ? `${r.partition}/${r.offset}` : String(r.offset)),
-    h("time", { title: utc(r.time) }, moment(r.time)),
+    h("time", {}, moment(r.time)),
     h("span", { class: "key" }, keyLink(page.topic, r.key)),
     h("span", { class: "value" }, brief(r.value)),
     h("span", { class: "outcome" }),
@@ -186,7 +185,7 @@ export function row(page, r) {
 // keyLink leads to a key's timeline. A form's field cannot hold line breaks, so such keys go as hexadecimal.
 function keyLink(topic, key) {
   if (key === null || key.cut) return brief(key);
-  const hex = /[\r\n]/.test(key.text ?? "") ? Array.from(new TextEncoder().encode(key.text), (b) => b.toString(16).padStart(2, "0")).join("") : key.hex;
+  const hex = /[\r\n]/.test(key.text ?? "") ? toHex(new TextEncoder().encode(key.text)) : key.hex;
   const query = new URLSearchParams(hex ? { topic, key: hex, encoding: "hex" } : { topic, key: key.text });
   return h("a", { href: `#/timeline?${query}`, title: "the timeline of this key" }, brief(key));
 }
@@ -204,13 +203,14 @@ function brief(b) {
 function whole(page, r) {
   const headers = r.headers.length ? h("table", { class: "plain" }, h("tbody", {}, r.headers.map((x, i) => h("tr", {}, h("th", { scope: "row" }, brief(x.name)), h("td", {}, full(page, r, x.value, "header", i)))))) : h("p", { class: "none" }, "none");
   return [
+    r.letter === undefined ? null : h("p", {}, h("a", { href: lettersOf(page.topic, { offset: r.letter }) }, "Redrive, edit or discard this letter")),
     h("h3", {}, "Key"), full(page, r, r.key, "key"),
     h("h3", {}, "Headers"), headers, r.headers_left ? h("p", { class: "none" }, `and ${count(r.headers_left)} more`) : null,
     h("h3", {}, "Value"), full(page, r, r.value, "value"),
   ].filter((e) => e);
 }
 
-const valueAddress = (page, r, part, more) => `/api/value?${new URLSearchParams({ topic: page.topic, partition: r.partition, offset: r.offset, part, ...more })}`;
+const valueAddress = (page, r, part, more) => link("/api/value", { topic: page.topic, partition: r.partition, offset: r.offset, part, ...more });
 
 // full shows a key, a value or a header's value. Decoded JSON comes first, with the stored bytes below it.
 function full(page, r, b, part, header) {
@@ -218,18 +218,18 @@ function full(page, r, b, part, header) {
   const plain = stored(page, r, b, part, header), d = b.decoded;
   if (b.undecoded) return h("div", {}, h("p", { class: "note undecoded" }, `Not decoded: ${b.undecoded}.`), plain);
   if (!d) return plain;
-  const link = h("a", { download: "", href: valueAddress(page, r, part, { form: "json" }) }, d.cut ? "fetch all of the JSON" : "download the JSON");
+  const download = h("a", { download: "", href: valueAddress(page, r, part, { form: "json" }) }, d.cut ? "fetch all of the JSON" : "download the JSON");
   return h("div", { class: "decoded" }, h("pre", { tabindex: "0" }, d.cut ? `${d.json}…` : pretty(d.json)),
-    h("p", { class: "note" }, `${schemaName(d)}; `, link), h("details", {}, h("summary", { class: "note" }, "Stored bytes"), plain));
+    h("p", { class: "note" }, `${schemaName(d)}; `, download), h("details", {}, h("summary", { class: "note" }, "Stored bytes"), plain));
 }
 
 // stored shows bytes as the broker sent them, with a link to the rest.
 function stored(page, r, b, part, header) {
   if (part !== "value" && b.text !== undefined && b.text.length === b.size && b.size <= 120 && !b.text.includes("\n")) return h("span", { class: "inline" }, b.text);
   const shown = b.text === undefined ? dump(b.hex) : b.cut ? b.text : pretty(b.text);
-  const link = h("a", { download: "", href: valueAddress(page, r, part, part === "header" ? { header } : {}) }, b.cut ? `fetch all ${bytes(b.size)}` : "download");
+  const download = h("a", { download: "", href: valueAddress(page, r, part, part === "header" ? { header } : {}) }, b.cut ? `fetch all ${bytes(b.size)}` : "download");
   const kind = b.text === undefined ? "not text, shown as hexadecimal" : shown === b.text ? "text" : "JSON, indented";
-  return h("div", {}, h("pre", { tabindex: "0" }, shown), h("p", { class: "note" }, `${bytes(b.size)}, ${kind}${b.cut ? `; cut after ${bytes(b.text === undefined ? b.hex.length / 2 : new TextEncoder().encode(b.text).length)}` : ""}; `, link));
+  return h("div", {}, h("pre", { tabindex: "0" }, shown), h("p", { class: "note" }, `${bytes(b.size)}, ${kind}${b.cut ? `; cut after ${bytes(b.text === undefined ? b.hex.length / 2 : new TextEncoder().encode(b.text).length)}` : ""}; `, download));
 }
 
 // dump writes hexadecimal digits 16 bytes a line, with what of them is text.

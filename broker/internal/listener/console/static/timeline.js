@@ -1,8 +1,11 @@
 // The history of one key or header: its records, their state in each group, and what still waits.
-import { h, say, keyed, ago, counted, moment } from "./dom.js";
+import { h, say, keyed, counted, cut, moment, when } from "./dom.js";
 import { shown as shownUpTo } from "./bytes.js";
-import { heading, sections, table } from "./live.js";
+import { heading, sections, pagedTable } from "./live.js";
 import { Lookup, open, origin, owns } from "./lookup.js";
+import { cancelButton } from "./actions.js";
+import { letterButtons } from "./letter-actions.js";
+import { lettersOf } from "./dead-letters.js";
 import { markTransaction, row } from "./records.js";
 
 // timelineForm leads to a timeline. The short form has only the key and the header.
@@ -15,8 +18,8 @@ export function timelineForm(query, short) {
     ...headers.map((value) => field("header", "Header", short ? "w5" : "w4", { placeholder: "NAME=VALUE" }, value)),
   ];
   const fields = short ? [h("input", { type: "hidden", name: "topic", value: query.get("topic") }), ...conditions] : [
-    field("topic", "Topic", "w4", { required: true }), ...conditions,
-    field("from", "Appended from", "w4", { placeholder: "-2h or 2026-01-31T10:00:00Z" }), field("to", "Appended before", "w4", { placeholder: "now" }),
+    field("topic", "Topic", "w4", { required: true, list: "topics" }), ...conditions,
+    field("from", "Appended from, in UTC", "w4", { placeholder: "-2h or 2026-01-31 10:00" }), field("to", "Appended before, in UTC", "w4", { placeholder: "now" }),
     h("label", { class: "w2" }, h("span", {}, "Key and value are"),
       h("select", { name: "encoding" }, ["", "hex", "base64"].map((value) => h("option", { value, selected: query.get("encoding") === value }, value || "text")))),
   ];
@@ -40,11 +43,10 @@ function inAppendOrder(records) {
   return ranked.sort((a, b) => a[0] - b[0]).map(([, r]) => r);
 }
 
-const brief = (text) => (text.length > 200 ? `${text.slice(0, 200)}…` : text);
+const brief = (text) => cut(text, 200);
 const shown = (b) => shownUpTo(b, 200);
-const when = (ms) => `${moment(ms)} (${ago(ms, Date.now())})`;
 const deliveries = (s) => (s.deliveries ? ` after delivery ${s.deliveries}` : "");
-const moods = { not_yet: "none", passed_or_discarded: "none", unknown: "none", passed: "good", accepted: "good", becoming_letter: "bad", dead_letter: "bad", discarded: "bad" };
+const moods = { not_yet: "none", passed_or_discarded: "none", unknown: "none", passed: "none", accepted: "none", becoming_letter: "bad", dead_letter: "bad", discarded: "bad" };
 
 function stateText(s) {
   switch (s.state) {
@@ -53,6 +55,8 @@ function stateText(s) {
     case "retrying": return `retrying${deliveries(s)}`;
     case "behind_record": return "waiting for an earlier record of its key";
     case "behind_letter": return s.behind === undefined ? "waiting behind a dead letter" : `waiting behind the dead letter of offset ${s.behind}`;
+    case "passed": return "passed, perhaps skipped"; // groups store only how far they have come
+    case "accepted": return "accepted or skipped";
     case "becoming_letter": return "becoming a dead letter";
     case "redriven": return `redriven, ${s.retry && s.retry.state !== "not_yet" ? stateText(s.retry) : "waiting"}`;
     default: return s.state.replaceAll("_", " ");
@@ -102,7 +106,7 @@ function indexAdvice(query) {
   return "A header's name alone is never indexed, so the brokers scan the topic.";
 }
 
-function copyTables(groupOf) {
+function copyTables(groupOf, done) {
   const value = { title: "Value", wrap: true, text: (c) => shown(c.value) };
   const failure = [
     { title: "Group", wrap: true, text: (c) => groupOf(c)?.name ?? c.topic },
@@ -110,13 +114,14 @@ function copyTables(groupOf) {
     { title: "Attempts", number: true, text: (c) => stateOfRetry(groupOf(c), c)?.deliveries ?? c.history.attempts ?? "–" },
     { title: "Reason", wrap: true, text: (c) => brief(c.history.reason || "–") }, value,
   ];
-  const of = (...columns) => table(columns, (c) => c.place, "None found.");
+  const of = (...columns) => pagedTable(columns, (c) => `${c.place} ${groupOf(c)?.name}`, "None found.");
   return {
     retries: of(...failure, { title: "State", wrap: true, text: (c) => retryState(groupOf(c), c) }),
-    letters: of(...failure, { title: "Set aside", text: (c) => (open(c) ? "in an open transaction" : when(c.append_time)),
-      link: (c) => `#/dead-letters/${encodeURIComponent(c.topic)}?offset=${c.offset}` }),
+    letters: of(...failure, { title: "Set aside", wrap: true, text: (c) => (open(c) ? "in an open transaction" : when(c.stored_at)), link: (c) => lettersOf(c.topic, { offset: c.letter }) },
+      { buttons: (c) => (groupOf(c) && !open(c) ? letterButtons(groupOf(c).name, { ...c, offset: c.letter }, done) : null) }),
     delays: of({ title: "Due", text: (c) => (c.id ? when(c.due) : "–") }, { title: "Key", wrap: true, text: (c) => shown(c.key) }, value,
-      { title: "State", wrap: true, text: delayState, bad: (c) => c.kind === "invalid" }, { title: "Id", text: (c) => c.place }),
+      { title: "State", wrap: true, text: delayState, bad: (c) => c.kind === "invalid" }, { title: "Id", wrap: true, text: (c) => c.place },
+      { buttons: (c) => (c.id && !open(c) ? cancelButton(c, done) : null) }),
   };
 }
 
@@ -128,12 +133,13 @@ export function timeline(query) {
     element.append(h("p", { class: "summary" }, "Give a topic, and a key or a header."));
     return { element };
   }
-  const found = new Lookup(query, draw);
+  let found = new Lookup(query, draw);
+  const again = () => (found.stop(), (found = new Lookup(query, draw)), draw());
   const status = h("span", { role: "status" }), bar = h("progress", { "aria-label": "Searched" });
   const stop = h("button", { type: "button", onclick: () => (found.stop(), draw()) }, "Stop");
   const gaps = h("ul", { class: "notice bad reasons", role: "alert" }), advice = h("p", { class: "notice fair" }, indexAdvice(query));
   const body = h("div", { class: "panel records" }), split = h("p", { class: "notice fair" });
-  const { retries, letters, delays } = copyTables((c) => found.groups.find((g) => owns(g, c)));
+  const { retries, letters, delays } = copyTables((c) => found.groups.find((g) => owns(g, c)), again);
   const others = h("div", {}, sections({ Retries: retries, "Dead letters": letters, "Pending delays": delays }),
     h("p", { class: "summary" }, "Groups and topics that you may not see are left out. Handlers delete retries soon after they are done."));
   const padded = [...query.getAll("key"), ...query.getAll("header")].some((text) => /^\s|\s$|\s=|=\s|\*/.test(text));
@@ -145,9 +151,10 @@ export function timeline(query) {
       (entry, r) => {
         markTransaction(entry.firstChild, r);
         const known = found.groups.filter((g) => g.states.has(r.place) || !found.running);
-        keyed(entry.lastChild, known, (g) => g.name, (g) => {
+        keyed(entry.lastChild, known, (g) => g.name, (g) => h("a", { href: `#/groups/${encodeURIComponent(g.name)}` }), (pill, g) => {
           const s = g.states.get(r.place) ?? { state: "unknown" };
-          return h("a", { class: `pill ${moods[s.state] ?? "fair"}`, href: `#/groups/${encodeURIComponent(g.name)}` }, `${g.name}: ${stateText(s)}`);
+          pill.className = `pill ${moods[s.state] ?? "fair"}`;
+          say(pill, `${g.name}: ${stateText(s)}`);
         });
       });
     const none = found.running ? "None so far." : `None found.${padded ? " Spaces and * are compared like any other character." : ""}`;
@@ -157,14 +164,15 @@ export function timeline(query) {
   function draw() {
     const problems = [found.error, ...found.gaps].filter((p) => p);
     const outcome = problems.length ? "The timeline is incomplete" : "The search is complete";
-    say(status, `${found.running ? `${found.status}, ${Math.floor(100 * found.progress)} %` : outcome}: ${counted(found.records.size, "record")}.`);
+    const period = (found.from ? ` from ${moment(found.from)}` : "") + (found.to ? ` before ${moment(found.to)}` : "");
+    say(status, `${found.running ? `${found.status}, ${Math.floor(100 * found.progress)} %` : outcome}: ${counted(found.records.size, "record")}${period}.`);
     bar.value = found.progress;
     bar.hidden = stop.hidden = !found.running;
     gaps.hidden = !problems.length;
     advice.hidden = found.indexed;
     others.hidden = found.running || Boolean(found.error);
     keyed(gaps, problems, (p) => p, (p) => h("li", {}, p));
-    const copies = [...found.copies.values()].sort((a, b) => (a.due ?? a.append_time) - (b.due ?? b.append_time));
+    const copies = [...found.copies.values()].sort((a, b) => (a.due ?? a.stored_at ?? a.append_time) - (b.due ?? b.stored_at ?? b.append_time));
     const of = (...kinds) => copies.filter((c) => kinds.includes(c.kind));
     const records = inAppendOrder(found.records.values());
     say(split, splitAdvice(records));

@@ -1,9 +1,9 @@
 // Topics, and the partitions of one: lists that the broker sorts and cuts into
 // pages, asked for again every other second.
-import { h, say, keyed, ask, bytes, count, counted, amount, ago, utc } from "./dom.js";
-import { heading, subheading, sections, reasonList, refreshing } from "./live.js";
+import { h, say, keyed, link, bytes, count, counted, amount, ago, moment } from "./dom.js";
+import { heading, subheading, sections, finder, pager, pagedTable, noMatch, reasonList, refreshing } from "./live.js";
 import { rateWindow } from "./rates.js";
-import { groupTable } from "./groups.js";
+import { groupColumns } from "./groups.js";
 import { actionButton } from "./dialog.js";
 import { alterTopic, createTopic, produce } from "./actions.js";
 import { timelineForm } from "./timeline.js";
@@ -12,48 +12,27 @@ const size = 100; // rows a page
 
 // list is a table of what an address answers. Its columns are {name, title,
 // show(row, rate, now), number, descending}; name is what the broker sorts by,
-// none if it cannot.
-export function list({ address, parameters, query, columns, key, grown, empty, sort }) {
-  const state = { sort: query.get("sort") || sort, order: query.get("order") || "asc", skip: Number(query.get("skip")) || 0 };
-  const body = h("tbody"), where = h("span"), error = h("p", { class: "notice bad", hidden: true });
-  const back = h("button", { type: "button", onclick: () => turn(-size) }, "← Previous"), on = h("button", { type: "button", onclick: () => turn(size) }, "Next →");
+// none if it cannot. answered gets each response.
+function list({ address, parameters, query, columns, key, grown, empty, sort, answered }) {
+  const state = { sort: query.get("sort") || sort, order: query.get("order") || "asc" };
+  const body = h("tbody"), pages = Object.assign(pager(size, () => refresh()), { skip: Number(query.get("skip")) || 0 });
   const heads = columns.map((c) => {
     const mark = h("span", { class: "mark", "aria-hidden": "true" });
     const head = h("th", { class: c.number ? "n" : null, scope: "col", title: c.help }, c.name ? h("button", { type: "button", onclick: () => order(c) }, c.title, mark) : c.title);
     return { head, mark };
   });
-  const element = h("div", {}, error,
-    h("div", { class: "panel scroll" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((x) => x.head))), body)),
-    h("div", { class: "pager" }, back, where, on));
-  let recent = [], asked = 0, at = 0; // recent: the responses that rates are taken over; at: the time of the last request
+  const element = h("div", {}, h("div", { class: "panel scroll" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((x) => x.head))), body)), pages.element);
+  const { notice, refresh, tick } = refreshing(address, () => ({ ...parameters(), ...state, skip: pages.skip, limit: size }), draw, 1500);
+  let recent = [], skew = 0; // recent: the responses that rates are taken over; skew: how far the broker's clock is ahead
 
   function order(c) {
     state.order = state.sort === c.name && state.order === "asc" ? "desc" : "asc";
     if (state.sort !== c.name && (c.number || c.descending)) state.order = "desc"; // the greatest are looked for
     state.sort = c.name;
-    state.skip = 0;
-    renew();
-  }
-  function turn(by) {
-    state.skip = Math.max(state.skip + by, 0);
-    renew();
+    pages.restart();
   }
 
-  async function renew(o) {
-    const mine = ++asked;
-    at = Date.now();
-    try {
-      const answer = await ask(address, { ...parameters(), sort: state.sort, order: state.order, skip: state.skip, limit: size });
-      if (mine === asked) draw(answer, o?.wall ?? Date.now());
-    } catch (e) {
-      error.hidden = false;
-      say(error, e.message);
-    }
-  }
-
-  function draw(answer, now) {
-    error.hidden = true;
-    if (answer.total && answer.skip >= answer.total) return turn(-size);
+  function draw(answer) {
     recent = recent.filter((a) => a.now < answer.now && answer.now - a.now <= rateWindow);
     const [before] = recent, measured = (r) => !r.offline && grown(r) >= 0;
     const old = new Map((before?.rows ?? []).filter(measured).map((r) => [key(r), grown(r)]));
@@ -65,18 +44,14 @@ export function list({ address, parameters, query, columns, key, grown, empty, s
       heads[i].head.setAttribute("aria-sort", mine ? (state.order === "asc" ? "ascending" : "descending") : "none");
       say(heads[i].mark, mine ? (state.order === "asc" ? " ▲" : " ▼") : "");
     });
-    keyed(body, answer.rows, key, (r) => h("tr", {}, columns.map((c) => h("td", { class: c.number ? "n" : null }, c.make?.(r) ?? null))),
-      (row, r) => columns.forEach((c, i) => c.show && show(row.children[i], c.show(r, rate(r), now))));
-    if (!answer.rows.length) keyed(body, ["empty"], (x) => x, () => h("tr", {}, h("td", { class: "none", colspan: columns.length }, empty)));
-    say(where, answer.total ? `${count(answer.skip + 1)} to ${count(answer.skip + answer.rows.length)} of ${count(answer.total)}` : "");
-    back.disabled = answer.skip === 0;
-    on.disabled = answer.skip + answer.rows.length >= answer.total;
-    answered?.(answer);
+    keyed(body, answer.rows, key, (r) => h("tr", {}, columns.map((c) => h("td", { class: c.number ? "n" : c.wrap ? "wrap" : null }, c.make?.(r) ?? null))),
+      (row, r) => columns.forEach((c, i) => c.show && show(row.children[i], c.show(r, rate(r), Date.now() + skew))));
+    if (!answer.rows.length) body.replaceChildren(h("tr", {}, h("td", { class: "none", colspan: columns.length }, empty(answer))));
+    pages.draw(answer.total);
+    answered(answer);
   }
 
-  let answered = null;
-  const tick = (o) => (Date.now() - at >= 1900 ? renew(o) : null);
-  return { element, tick, renew, whenAnswered: (f) => (answered = f), restart: () => ((state.skip = 0), renew()) };
+  return { element, notice, refresh, restart: pages.restart, tick: (o) => ((skew = o.wall - Date.now()), tick()) };
 }
 
 // show puts a text into a cell, or a text with a class and a title.
@@ -89,30 +64,31 @@ function show(cell, what) {
 }
 
 const rateText = (rate) => (rate === null ? { text: "–", mood: "none" } : { text: `${amount(rate)}/s`, mood: rate ? "" : "none" });
-const appended = (row, _, now) => ({ text: ago(row.last_append, now), title: row.last_append ? utc(row.last_append) : "", mood: row.last_append ? "" : "none" });
+const appended = (row, _, now) => ({ text: ago(row.last_append, now), title: row.last_append ? moment(row.last_append) : "", mood: row.last_append ? "" : "none" });
 const known = (n, format = count) => (n < 0 ? { text: "unknown", mood: "none" } : format(n));
 const zero = (n, text = count(n)) => ({ text, mood: n ? "" : "none" });
 
 function holdText({ open, until }) {
-  const dated = `until ${new Date(until).toISOString().replace(".000", "")}`;
+  const dated = `until ${moment(until)}`;
   if (!open) return dated;
   return until ? `until its release, and at least ${dated}` : "until its release";
 }
 
 function holdCell({ hold }) {
   if (!hold) return { text: "–", mood: "none" };
-  return { text: hold.open ? "until released" : `until ${new Date(hold.until).toISOString().split("T")[0]}`, title: holdText(hold) };
+  return { text: hold.open ? "until released" : `until ${moment(hold.until).split(" ")[0]}`, title: holdText(hold) };
 }
 
 export function topics(query) {
   let fold = true; // retry and dead-letter topics are left out, except from a search
-  const toggle = h("button", { type: "button", hidden: true });
-  const find = h("input", { type: "search", placeholder: "part of a name", "aria-label": "Find topics", value: query.get("find") ?? "" });
+  const toggle = h("button", { type: "button", hidden: true, onclick: () => ((fold = !fold), table.restart()) });
+  const find = finder("part of a name", () => table.restart(), query.get("find"));
   const table = list({
     address: "/api/topics", query, sort: "name", key: (t) => t.name, grown: (t) => t.appended,
-    parameters: () => ({ find: find.value, fold: fold && !find.value }), empty: "No topics. Create one with teralog topic create NAME.",
+    parameters: () => ({ find: find.value, fold: fold && !find.value }),
+    empty: (a) => (find.value ? noMatch : a.folded ? "Only retry and dead-letter topics." : "No topics. Create one with teralog topic create NAME."),
     columns: [
-      { name: "name", title: "Topic", make: (t) => h("a", { href: `#/topics/${encodeURIComponent(t.name)}` }, t.name) },
+      { name: "name", title: "Topic", wrap: true, make: (t) => h("a", { href: `#/topics/${encodeURIComponent(t.name)}` }, t.name) },
       { name: "partitions", title: "Partitions", number: true, show: (t) => count(t.partitions) },
       { name: "offline", title: "Offline", number: true, show: (t) => ({ text: count(t.offline), mood: t.offline ? "bad" : "none" }) },
       { name: "records", title: "Records", number: true, show: (t) => zero(t.records), help: "from the start to the high watermark" },
@@ -123,18 +99,12 @@ export function topics(query) {
       { name: "flush", title: "Flush", show: (t) => t.flush, help: "what an acknowledgement waits for" },
       { name: "hold", title: "Hold", descending: true, show: holdCell, help: "a legal hold keeps every record" },
     ],
+    answered({ folded = 0 }) {
+      toggle.hidden = Boolean(find.value) || (fold && !folded);
+      say(toggle, fold ? `Show ${counted(folded, "retry or dead-letter topic")}` : "Hide retry and dead-letter topics");
+    },
   });
-  table.whenAnswered(({ folded = 0 }) => {
-    toggle.hidden = Boolean(find.value) || (fold && !folded);
-    say(toggle, fold ? `Show ${counted(folded, "retry or dead-letter topic")}` : "Hide retry and dead-letter topics");
-  });
-  toggle.addEventListener("click", () => {
-    fold = !fold;
-    table.restart();
-  });
-  find.addEventListener("input", () => table.restart());
-  table.renew();
-  const element = h("div", {}, heading("Topics", toggle, find, actionButton("Create topic", createTopic, table.renew)), table.element);
+  const element = h("div", {}, heading("Topics", toggle, find, actionButton("Create topic", createTopic, table.refresh)), table.notice, table.element);
   return { element, tick: table.tick };
 }
 
@@ -143,7 +113,7 @@ export function partitions(name, query) {
   const hold = h("p", { class: "notice", hidden: true });
   const table = list({
     address: "/api/partitions", query, sort: "partition", key: (p) => p.partition, grown: (p) => p.end,
-    parameters: () => ({ topic: name }), empty: "No partition.",
+    parameters: () => ({ topic: name }), empty: () => "No partition.",
     columns: [
       { name: "partition", title: "Partition", make: (p) => h("a", { href: recordsOf(name, p.partition), title: "its newest records" }, String(p.partition)) },
       { name: "state", title: "State", show: (p) => (p.state === "OK" ? { text: "ok" } : { text: p.state, mood: "bad" }) },
@@ -159,22 +129,22 @@ export function partitions(name, query) {
       { title: "Epoch", number: true, show: (p) => known(p.epoch), help: "of the leader" },
       { name: "directory", title: "Directory", show: (p) => p.directory || { text: `on node ${p.replicas.join(", ")}`, mood: "none" } },
     ],
+    answered(a) {
+      hold.hidden = !a.hold;
+      if (a.hold) say(hold, `This topic is on hold ${holdText(a.hold)}. None of its records can be removed.`);
+      warnings.draw(a.warnings);
+      keyed(settings, a.settings ?? [], (s) => s.name, (s) => h("div", {}, h("dt", {}, s.name), h("dd", {})), (e, s) => say(e.lastChild, s.value));
+    },
   });
-  table.whenAnswered((a) => {
-    hold.hidden = !a.hold;
-    if (a.hold) say(hold, `This topic is on hold ${holdText(a.hold)}. None of its records can be removed.`);
-    warnings.draw(a.warnings);
-    keyed(settings, a.settings ?? [], (s) => s.name, (s) => h("div", {}, h("dt", {}, s.name), h("dd", {})), (e, s) => say(e.lastChild, s.value));
-  });
-  table.renew();
-  const groups = groupTable("No group reads this topic."), incomplete = h("p", { class: "summary" });
+  const groups = pagedTable(groupColumns, (g) => g.name, "No group reads this topic."), incomplete = h("p", { class: "summary" });
   const readers = refreshing("/api/topic-groups", () => ({ topic: name }), (found) => {
     groups.draw(found.groups);
     say(incomplete, found.incomplete ? "Not every group could be checked; see the Groups page." : "");
   }, 10_000);
   const element = h("div", {},
     subheading("Topics", name, h("a", { class: "button", href: recordsOf(name, "") }, "Records"),
-      actionButton("Produce", () => produce(name), table.renew), actionButton("Alter", () => alterTopic(name), table.renew)),
+      actionButton("Produce", () => produce(name), table.refresh), actionButton("Alter", () => alterTopic(name), table.refresh)),
+    table.notice,
     hold,
     warnings.element,
     timelineForm(new URLSearchParams({ topic: name }), true),
@@ -184,4 +154,4 @@ export function partitions(name, query) {
   return { element, tick: (o) => (readers.tick(), table.tick(o)) };
 }
 
-const recordsOf = (topic, partition) => `#/records?${new URLSearchParams({ topic, partition })}`;
+const recordsOf = (topic, partition) => link("#/records", { topic, partition });
