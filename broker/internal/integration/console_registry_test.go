@@ -151,6 +151,6 @@ func TestTimelineOfAnAvroOrder(t *testing.T) {
 	v.visit("records?topic=shop&partition=0&at=offset&offset=1&filter=%09", "o-2 00 00 00 00 09")
 	v.eval(`front().querySelector(".record").open = true`, nil)
 	v.sees("Not decoded: schema 9: not in the registry")
-	v.visit("dead-letters/_dlq.pay", `o-1 \{"state":"paid"`)
+	v.visit("dead-letters/_dlq.pay", `o-1 [^{]*\{"state":"paid"`)
 	v.visit("delays", "shop/0 o-1 ")
 }

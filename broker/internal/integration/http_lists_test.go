@@ -65,6 +65,7 @@ func TestListsSkipAndFind(t *testing.T) {
 		u.post("group/seek", `{"group":"g","topic":"wide","to":"start"}`, 200)
 		u.get("group?group=g&skip=2", 200, `"partition_count":3`, `!"partition":1`, `"partition":2`)
 		u.get("group?group=g&find=WIDE/1", 200, `"partition_count":1`, `"partition":1`)
+		u.get("partitions?topic=wide&find=2", 200, `"total":1`, `"partition":2`)
 		u.get("access?skip=1", 200, `"user_count":2`, `!"admin"`, `"alice"`)
 		for _, id := range []string{"first", "second"} {
 			txn, err := s.admin.NewTxnProducer(ctx, id, client.TxnOptions{})

@@ -74,7 +74,7 @@ func (b *Broker) Routes() []Route {
 		{Path: "/api/brokers", Serve: b.listBrokers},
 		{Path: "/api/fetch", Params: []string{"topic", "partition", "offset", "time", "limit", "wait", "isolation", "filter"}, Serve: b.fetch},
 		{Path: "/api/topics", Params: []string{"find", "fold", "sort", "order", "skip", "limit"}, Serve: b.listTopics},
-		{Path: "/api/partitions", Params: []string{"topic", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
+		{Path: "/api/partitions", Params: []string{"topic", "find", "sort", "order", "skip", "limit"}, Serve: b.listPartitions},
 		{Path: "/api/records", Params: []string{"topic", "partition", "offset", "before", "time", "letter", "limit", "key", "value", "header", "filter", "resume", "isolation"},
 			Serve: b.searchRecords},
 		{Path: "/api/value", Params: []string{"topic", "partition", "offset", "letter", "part", "header", "form"}, Write: b.download},

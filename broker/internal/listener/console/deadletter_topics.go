@@ -76,7 +76,11 @@ func (b *Broker) listDeadLetterTopics(q *Query) (any, error) {
 // oldestLetter continues the scan of earlier requests. It reads as the broker, and reveals only a time.
 func (b *Broker) oldestLetter(scan *letterScan, t *coord.Topic, start wire.Offset) oldestLetter {
 	oldest := b.ages.get(t.ID, start)
-	if oldest.complete || scan.stopped || b.searches.Acquire(scan.q.Context()) != nil {
+	if oldest.complete || scan.stopped {
+		return oldest
+	}
+	if b.searches.Acquire(scan.q.Context()) != nil {
+		scan.stopped = true // the other topics would wait as long
 		return oldest
 	}
 	defer b.searches.Release()

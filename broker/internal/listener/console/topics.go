@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -219,7 +220,9 @@ func (b *Broker) listPartitions(q *Query) (any, error) {
 			warnings = topicWarnings(q, &t)
 		}
 		for n := range t.Partitions {
-			all = append(all, partitionRow(q, &t, n))
+			if p := partitionRow(q, &t, n); q.finds(fmt.Sprintf("%s/%d", p.Topic, p.Partition), p.State) {
+				all = append(all, p)
+			}
 		}
 	}
 	list := parseListing(q, partitionColumns)

@@ -14,7 +14,7 @@ const address = (topic) => `#/delays/${encodeURIComponent(topic)}`;
 function matching(topic, query) {
   const filter = query.get("filter"), gaps = h("p", { class: "notice bad", hidden: true }), pages = pageLinks(query.has("resume") && link(address(topic), { filter }));
   const records = table([
-    { title: "Due", text: (r) => due(r.due) },
+    { title: "Due", wrap: true, text: (r) => due(r.due) },
     { title: "Partition", number: true, text: (r) => r.partition },
     { title: "Key", wrap: true, text: (r) => shown(r.key, 300) },
     { title: "Value", wrap: true, text: (r) => shown(r.value) },
@@ -43,7 +43,7 @@ export default function (topic, query) {
     { title: "Blocked by", wrap: true, text: (t) => t.blocked || "–", bad: (t) => t.blocked },
   ], (t) => t.topic, "No delayed records.");
   const records = table([
-    { title: "Due", text: (r) => due(r.due) },
+    { title: "Due", wrap: true, text: (r) => due(r.due) },
     { title: "Partition", wrap: true, text: (r) => `${r.topic}/${r.partition}` },
     { title: "Key", wrap: true, text: (r) => (r.key ? shown(r.key, 300) : "–") },
     { title: "Value", number: true, text: (r) => bytes(r.value_bytes) },

@@ -57,6 +57,7 @@ function open({ title, verb, path, fields = [], danger, request, details, idle, 
     await step(values).catch((error) => show(null, notice("bad", error.message)));
     for (const c of controls) c.disabled = false;
     close.focus();
+    dialog.scrollTop = dialog.scrollHeight; // the buttons are always in view, but the warnings are not
   }
 
   async function dryRun(values) {

@@ -210,7 +210,9 @@ function whole(page, r) {
   ].filter((e) => e);
 }
 
-const valueAddress = (page, r, part, more) => link("/api/value", { topic: page.topic, partition: r.partition, offset: r.offset, part, ...more });
+// valueAddress names a dead letter by its first offset, which outlasts the present one.
+const valueAddress = (page, r, part, more) =>
+  link("/api/value", { topic: page.topic, partition: r.partition, ...(r.letter === undefined || part === "header" ? { offset: r.offset } : { letter: r.letter }), part, ...more });
 
 // full shows a key, a value or a header's value. Decoded JSON comes first, with the stored bytes below it.
 function full(page, r, b, part, header) {

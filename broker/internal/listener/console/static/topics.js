@@ -111,9 +111,10 @@ export function topics(query) {
 export function partitions(name, query) {
   const settings = h("dl", { class: "facts" }), warnings = reasonList();
   const hold = h("p", { class: "notice", hidden: true });
+  const find = finder("partition or state", () => table.restart()), search = h("div", { class: "controls find", hidden: true }, find);
   const table = list({
     address: "/api/partitions", query, sort: "partition", key: (p) => p.partition, grown: (p) => p.end,
-    parameters: () => ({ topic: name }), empty: () => "No partition.",
+    parameters: () => ({ topic: name, find: find.value }), empty: () => noMatch,
     columns: [
       { name: "partition", title: "Partition", make: (p) => h("a", { href: recordsOf(name, p.partition), title: "its newest records" }, String(p.partition)) },
       { name: "state", title: "State", show: (p) => (p.state === "OK" ? { text: "ok" } : { text: p.state, mood: "bad" }) },
@@ -130,6 +131,7 @@ export function partitions(name, query) {
       { name: "directory", title: "Directory", show: (p) => p.directory || { text: `on node ${p.replicas.join(", ")}`, mood: "none" } },
     ],
     answered(a) {
+      search.hidden = a.total <= size && !find.value;
       hold.hidden = !a.hold;
       if (a.hold) say(hold, `This topic is on hold ${holdText(a.hold)}. None of its records can be removed.`);
       warnings.draw(a.warnings);
@@ -148,7 +150,7 @@ export function partitions(name, query) {
     hold,
     warnings.element,
     timelineForm(new URLSearchParams({ topic: name }), true),
-    table.element,
+    search, table.element,
     sections({ "Groups, with their lag in this topic": { element: h("div", {}, readers.notice, groups.element, incomplete) } }),
     h("details", { class: "panel" }, h("summary", {}, "Settings"), settings));
   return { element, tick: (o) => (readers.tick(), table.tick(o)) };
