@@ -167,7 +167,7 @@ func (v *tour) changeTopics() {
 	v.visit("topics/orders", "No group reads")
 	v.click("Alter")
 	v.preview("partitions", "3", "settings", "retention.age=1d")
-	v.confirm("partitions 2 3 retention.age 3d 1d.*deleted for good", "Alter", "Made 2 changes")
+	v.confirm("partitions 2 3 retention.age 3d 1d segment.age.*deleted for good", "Alter", "Made 3 changes")
 }
 
 func (v *tour) produceRecords() {

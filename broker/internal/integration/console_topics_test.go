@@ -10,7 +10,7 @@ import (
 // findTopics covers folded topics, holds, the growth of a compacted topic, and the menu.
 func (v *tour) findTopics() {
 	ctx, operator := v.t.Context(), v.admin.Operator()
-	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "prices", Settings: []wire.Setting{{Key: "cleanup.policy", Value: "compact"}}}))
+	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "prices", Settings: []wire.Setting{{Key: "cleanup.policy", Value: "compact"}, {Key: "compaction.repartition", Value: "allow"}}}))
 	v.visit("topics", "^(?!.*(_dlq|_retry)).*Show [0-9]+ retry or dead-letter topics.*prices")
 	v.eval(`front().querySelector(".controls button").click()`, nil)
 	v.sees("_dlq.*_retry.*prices")

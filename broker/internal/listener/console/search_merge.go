@@ -169,7 +169,7 @@ func (s *search) turn(t *coord.Topic, p *source) error {
 	if err != nil {
 		return err
 	}
-	want := max(1, s.limit/len(t.Partitions), len(p.matches))
+	want := min(max(1, s.limit/len(t.Partitions), len(p.matches)), s.limit-len(p.matches))
 	p.offset, err = s.scan(r, min(max(p.offset, r.Start), r.End), want, s.bytes+readBytes)
 	p.more = s.remains(r, p.offset)
 	return err
