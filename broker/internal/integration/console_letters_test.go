@@ -70,6 +70,8 @@ func TestConsoleRepairsALetter(t *testing.T) {
 		v.eval(fmt.Sprintf(`field = front().querySelector("textarea"); field.focus(); at = field.value.indexOf(%q); field.setSelectionRange(at, at + %d)`, from, len(from)), nil)
 		v.call("Input.insertText", map[string]string{"text": to}, nil)
 		v.click("Preview")
+		v.sees("Old value")
+		v.look("dialog-edit-" + key)
 		v.confirm("Old value .*"+from+" New value .*"+to, "Redrive", "Handed 1 corrected letter")
 		if d := v.rejectNext("pay", topic, 1); string(d.Value) != want || !d.Edited {
 			t.Errorf("%s was delivered as %.40q, edited: %v; want %.40q", key, d.Value, d.Edited, want)
