@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/teralog/teralog/coord/internal/raftstore"
 	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/raft"
@@ -106,8 +107,8 @@ func TestSnapshotIsNotStagedUnlessTheLevelIsRaised(t *testing.T) {
 	s := oldScene(t, feature.MinLevel)
 	s.restart(7, true)
 	s.do(RaiseLevel{MaxLevel})
-	disk.Fail(vfs.OpWrite, 1, syscall.EIO)
-	if err := store.Stage(raft.Snapshot{Index: 1, Term: 1}, 0, state(s.Image)); !errors.Is(err, syscall.EIO) {
+	disk.Fail(vfs.OpWrite, 1, syscall.ENOSPC) // which leaves the directory usable
+	if err := (levelGuard{store.(*raftstore.Store)}).Stage(raft.Snapshot{Index: 1, Term: 1}, 0, state(s.Image)); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("got %v at level %d", err, dir.Level())
 	}
 }
