@@ -5,8 +5,8 @@
 #
 #   deploy/test/kubernetes.sh ROOT install|upgrade      ROOT is from image.sh
 #
-# upgrade begins with the first released manifest, and with the binary of the latest release
-# if TERALOG_RELEASE gives its absolute path.
+# upgrade begins with the first released manifest, and with the binary of the latest release,
+# whose absolute path TERALOG_RELEASE must give.
 unshare_flags='--pid --kill-child --mount-proc' # no pod outlives the test
 source "$(dirname "$0")/lib.sh"
 [[ ${2:-} =~ ^(install|upgrade)$ ]] || fail "usage: deploy/test/kubernetes.sh ROOT install|upgrade"
@@ -150,10 +150,8 @@ full_restart() {
 
 from_released_manifest() {
 	cp -a images/teralog images/released
-	if [[ -n ${TERALOG_RELEASE:-} ]]; then
-		cp "$TERALOG_RELEASE" images/released/usr/local/bin/teralog
-		cp kubernetes/teralog-pod images/released/usr/local/bin
-	fi
+	cp "$TERALOG_RELEASE" images/released/usr/local/bin/teralog
+	cp kubernetes/teralog-pod images/released/usr/local/bin
 	kubernetes/peer-certificates tls logs 3 2>/dev/null
 	put_secret teralog-tls tls/secret
 	sed 's/image: teralog/image: released/' kubernetes/teralog.yaml | kubectl apply -f -

@@ -6,20 +6,21 @@ ip link set lo up
 deploy=$(realpath "$(dirname "$0")/..")
 work=$(mktemp -d)
 export no_proxy='*' NO_PROXY='*'
+exec {report}>&2 # a failure within await is not redirected
 
 finish() {
 	local status=$?
-	((status == 0)) || tail -n 15 "$work"/*.log || true
-	exec 3>&2 2>/dev/null # the shell would report each killed job
+	((status == 0)) || tail -n 15 "$work"/*.log >&$report || true
+	exec 2>/dev/null # the shell would report each killed job
 	jobs -p | xargs -r kill "-${stop_signal:-KILL}" || true
 	wait
 	${unmount:-:} # a mount point cannot be removed
-	rm -rf --one-file-system "$work" || { sleep 5 && rm -rf --one-file-system "$work" 2>&3; } # a job's children may still be writing
+	rm -rf --one-file-system "$work" || { sleep 5 && rm -rf --one-file-system "$work" 2>&$report; } # a job's children may still be writing
 }
 trap finish EXIT
 
 fail() {
-	echo "FAIL: $*" >&2
+	echo "FAIL: $*" >&$report
 	exit 1
 }
 
