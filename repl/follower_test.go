@@ -80,6 +80,38 @@ func TestFailedEditTakesTheFollowerOffline(t *testing.T) {
 	f("rewind", func(c *cluster) { c.rewind(1, 1) })
 }
 
+func TestRestartWithoutDescriptorsIsRepeated(t *testing.T) {
+	c := newUncommittedCluster(t)
+	n, short := c.nodes[2], true
+	n.fs.BeforeOp(func(op vfs.Op) error {
+		if short && op.Kind == vfs.OpOpen && n.p.log.editor.OwnsLog() {
+			return syscall.EMFILE
+		}
+		return nil
+	})
+	c.apply(2, peer.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: -1})
+	c.want("truncated", c.ranges(2, LogTruncated), "")
+	short = false
+	c.heal()
+	c.converge()
+}
+
+func TestTruncationWaitsForARunningFlush(t *testing.T) {
+	c := newCluster(t, Settings{Flush: Sync})
+	c.isolate(3)
+	c.elect(1, 2, 3)
+	n := c.nodes[2]
+	n.stuck = true
+	c.write(1, acksAll, 3)
+	c.isolate(2)
+	n.set.Step(Step{Kind: StepFlushStart, ID: n.p.name.ID}, at(c.ms))
+	c.apply(2, peer.ReplicaResult{Code: wire.CodeTruncated, Epoch: 1, Offset: 1})
+	c.want("flushing, end", []any{n.p.log.flush.Running(), c.view(2).End}, "[true 3]")
+	n.stuck = false
+	c.run(0)
+	c.want("end, flushed", []any{c.view(2).End, c.view(2).Flushed}, "[1 1]")
+}
+
 func TestFollowerTrimsOnlyCommittedRecords(t *testing.T) {
 	c := newUncommittedCluster(t)
 	c.apply(2, peer.ReplicaResult{Start: 2, HighWatermark: 1})
