@@ -449,6 +449,10 @@ func TestDiskErrorsInFlush(t *testing.T) {
 		},
 		run: func(r *diskRig) error { return r.log.MarkSync(true) },
 	}, diskCase{
+		name:    "entering sync mode while closed",
+		prepare: func(r *diskRig) { r.must(inOrder(r.stop, r.openDir)) },
+		run:     func(r *diskRig) error { return r.dir.MarkSync(r.dir.Partitions()[0]) },
+	}, diskCase{
 		name: "checkpoint",
 		prepare: func(r *diskRig) {
 			r.log.NoteEpoch(3)
