@@ -51,6 +51,7 @@ func sections() []section {
 			{"consume", "read records, look them up by key, or work on a queue", cli.Consume},
 			{"offsets", "show where the partitions of a topic begin and end", cli.Offsets},
 			{"delay", "list and cancel delayed records", cli.Delay},
+			{"erasure", "erase or export the records of one person, with a receipt", cli.Erasure},
 			{"txn", "list, describe and abort transactions", cli.Txn},
 		}},
 		{"Manage groups and queues", []command{

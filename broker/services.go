@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/purge"
@@ -62,6 +63,7 @@ func (b *Broker) openServices() error {
 		b.backlogService,
 		b.cutService,
 		b.backupService,
+		b.erasureService,
 		func() (service, error) {
 			b.storeKeys = storekeys.New(storekeys.Config{Node: b.node, Work: b.work, Keys: b.keys, Tier: b.tier.Store, Backups: b.backups})
 			return storeKeysService(b.storeKeys), nil
@@ -104,6 +106,7 @@ type features struct {
 	mirrors      *mirror.Service
 	cuts         *cut.Service
 	backups      *backup.Service
+	erasures     *erasure.Service
 	backlogs     *backlog.Service
 	storeKeys    *storekeys.Service
 	registry     *schemaregistry.Registry // nil without one

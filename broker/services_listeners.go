@@ -66,7 +66,7 @@ func (b *Broker) nativeService() (service, error) {
 	}
 	services := &ops.Services{
 		Node: b.node, Security: b.security, AuditHeads: b.auditHeads, Simulator: b.env.simulator,
-		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Cuts: b.cuts, Backups: b.backups,
+		Data: b.data, Coordinators: b.coordinators, Damage: b.damage, Mirrors: b.mirrors, Cuts: b.cuts, Backups: b.backups, Erasures: b.erasures,
 		Topics: b.topics, Cluster: b.admin, Local: b.local, Faults: b.faults, Reporter: b.reporter, Backlogs: b.backlogs,
 		Activity: b.activity, Tenants: b.tenantUsage, Overrides: b.overrides, StoreKeys: b.storeKeys, Files: clusterfile.New(b.topics, b.work, b.env.NewID),
 		Logs: &admin.Logs{

@@ -2,15 +2,19 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
+	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
+	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -47,6 +51,17 @@ func (b *Broker) purgeService() (service, error) {
 	})
 	b.purger, b.data.Trimmed = s, s.Mark
 	return service{health: s.Health, metrics: s.Metrics, dirAdded: s.AddDir, close: s.Close}, nil
+}
+
+// erasureService removes single records. It follows the services whose copies its receipts name.
+func (b *Broker) erasureService() (service, error) {
+	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
+	b.erasures = s
+	connect := func() (*client.Client, error) {
+		dialer := relay.Relay{Node: b.node, Peers: b.node.Net()}.OwnDialer()
+		return client.New(client.Options{Servers: []string{relay.Addr(b.node.ID())}, Dialer: dialer, Name: "erasure"})
+	}
+	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: func(ctx context.Context) { s.Sweep(ctx, connect) }}, nil
 }
 
 // indexService builds the key indexes of the local replicas.

@@ -7,8 +7,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A Purge removes trimmed records from the segment that holds the log start. Batch
-// headers and transaction markers stay, so replaying the segment still gives the
+// A Purge removes trimmed records from the segment that holds the log start, or erased ones
+// from any segment. Batch headers and transaction markers stay, so replaying the segment still gives the
 // producers' state.
 //
 // A worker calls Step until it is ready, the log's owner calls Apply, and the worker
@@ -17,7 +17,9 @@ type Purge struct {
 	log     *Log // for Apply only
 	view    *View
 	segment *segment
-	before  wire.Offset
+	before  wire.Offset        // the records below go
+	erased  wire.ErasedRecords // so do these
+	until   wire.Offset        // no batch from here on changes
 	scanner *Scanner
 	out     *Rewrite // nil while nothing has changed
 
@@ -60,13 +62,13 @@ func (l *Log) PlanPurge(before wire.Offset) (*Purge, error) {
 	if s.final.End() <= l.start || s.final.End() > l.point.SegmentBase {
 		return nil, nil
 	}
-	return &Purge{log: l, view: v, segment: s, before: before, scanner: v.Scan(s.base, s.final.End())}, nil
+	return &Purge{log: l, view: v, segment: s, before: before, until: before, scanner: v.Scan(s.base, s.final.End())}, nil
 }
 
 // Step reads about n bytes and reports whether Apply is due. Errors are as in Compaction.Step.
 func (p *Purge) Step(n int64) (ready bool, err error) {
 	for n > 0 {
-		if p.out == nil && p.scanner.at >= p.before {
+		if p.out == nil && p.scanner.at >= p.until {
 			return true, nil
 		}
 		read, err := p.copyBatch()
@@ -86,7 +88,7 @@ func (p *Purge) Step(n int64) (ready bool, err error) {
 func (p *Purge) copyBatch() (read int, err error) {
 	at := p.scanner.at
 	b, err := p.scanner.Next()
-	if bad, ok := errors.AsType[*CorruptRange](err); ok && at < bad.To && bad.To <= p.view.start {
+	if bad, ok := errors.AsType[*CorruptRange](err); ok && at < bad.To && bad.To <= p.view.start && p.erased == nil {
 		// Nothing repairs trimmed records.
 		p.scanner = p.view.Scan(bad.To, p.scanner.to)
 		return wire.HeaderSize, p.replace(wire.EmptyBatch(p.view.home.id, at, bad.To, p.epoch, p.appendTime))
@@ -94,6 +96,12 @@ func (p *Purge) copyBatch() (read int, err error) {
 		return 0, err
 	}
 	p.epoch, p.appendTime = b.LeaderEpoch(), b.AppendTime()
+	if thinned, removed, err := b.AppendErased(p.scratch[:0], p.erased); err != nil {
+		return 0, err
+	} else if removed > 0 {
+		p.scratch = thinned
+		return len(b), p.replace(thinned)
+	}
 	if at < p.before {
 		if p.scratch, err = b.AppendTrimmed(p.scratch[:0], p.before); err != nil {
 			return 0, err

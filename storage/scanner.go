@@ -13,6 +13,7 @@ import (
 type Scanner struct {
 	view   View
 	at, to wire.Offset
+	chunk  int // bytes to read at once, or one batch
 	buf    []byte
 	rest   []byte // the part of buf not yet returned
 }
@@ -20,7 +21,7 @@ type Scanner struct {
 // Scan returns a Scanner from the batch that holds from to the last one that ends
 // at or before to. It also reads the trimmed part of the first segment.
 func (v *View) Scan(from, to wire.Offset) *Scanner {
-	s := &Scanner{view: *v, at: from, to: to}
+	s := &Scanner{view: *v, at: from, to: to, chunk: scanBytes}
 	first, _ := v.picture(0)
 	s.view.start = min(v.start, first.base)
 	return s
@@ -44,7 +45,7 @@ func (s *Scanner) fill() error {
 	if s.at >= s.to {
 		return io.EOF
 	}
-	r, err := s.view.Find(s.at, s.to, scanBytes)
+	r, err := s.view.Find(s.at, s.to, s.chunk)
 	if err != nil {
 		return err
 	}

@@ -73,6 +73,7 @@ const (
 	APIRecentBatches   API = 95
 	APILogins          API = 96
 	APIUserDelays      API = 97
+	APIErasure         API = 100
 )
 
 var apis = [...]apiRow{
@@ -175,4 +176,6 @@ var apis = [...]apiRow{
 	APIUserDelays:      {"UserDelays", 0, 0, fresh[UserDelaysRequest], fresh[UserDelaysResponse], 40},
 	98:                 {"SlowestReaders", 0, 0, nil, nil, 2},
 	99:                 {"GiveWay", 0, 0, nil, nil, 2},
+	APIErasure:         {"Erasure", 0, 0, fresh[ErasureRequest], fresh[ErasureResponse], 40},
+	101:                {"ScrubDelays", 0, 0, nil, nil, 40},
 }

@@ -4068,3 +4068,121 @@ func (m *UserDelaysResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *UserDelaysResponse) Decode(r *Reader, v Version) {
 	m.Pending = r.I64()
 }
+
+// API implements Message.
+func (*ErasureRequest) API() API { return APIErasure }
+
+// AppendTo implements Message.
+func (m *ErasureRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append8(dst, m.Action)
+	dst = AppendString(dst, m.ID)
+	dst = AppendStrings(dst, m.Topics)
+	dst = AppendString(dst, m.Reference)
+	dst = AppendBool(dst, m.Urgent)
+	dst = AppendBool(dst, m.Complete)
+	dst = AppendSlice(dst, m.Partitions, (*ErasedPartition).append)
+	dst = Append64(dst, m.Cancelled)
+	dst = Append64(dst, m.Unreadable)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ErasureRequest) Decode(r *Reader, v Version) {
+	m.Action = r.U8()
+	m.ID = r.String()
+	m.Topics = ReadStrings(r, m.Topics)
+	m.Reference = r.String()
+	m.Urgent = r.Bool()
+	m.Complete = r.Bool()
+	m.Partitions = ReadSlice(r, m.Partitions, (*ErasedPartition).least, (*ErasedPartition).decode)
+	m.Cancelled = r.I64()
+	m.Unreadable = r.I64()
+}
+
+func (*ErasedPartition) least() int { return 21 }
+
+func (m *ErasedPartition) append(dst []byte) []byte {
+	dst = m.ID.append(dst)
+	dst = Append64(dst, m.End)
+	dst = AppendSlice(dst, m.Records, (*ErasedRecord).append)
+	return dst
+}
+
+func (m *ErasedPartition) decode(r *Reader) {
+	m.ID.decode(r)
+	m.End = Offset(r.I64())
+	m.Records = ReadLongSlice(r, m.Records, (*ErasedRecord).least, (*ErasedRecord).decode)
+}
+
+func (*ErasedRecord) least() int { return 24 }
+
+func (m *ErasedRecord) append(dst []byte) []byte {
+	dst = Append64(dst, m.Offset)
+	dst = Append64(dst, m.AppendTime)
+	dst = Append64(dst, m.Time)
+	return dst
+}
+
+func (m *ErasedRecord) decode(r *Reader) {
+	m.Offset = Offset(r.I64())
+	m.AppendTime = r.I64()
+	m.Time = r.I64()
+}
+
+// API implements Message.
+func (*ErasureResponse) API() API { return APIErasure }
+
+// AppendTo implements Message.
+func (m *ErasureResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = AppendSlice(dst, m.Erasures, (*Erasure).append)
+	dst = AppendStrings(dst, m.Copies)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ErasureResponse) Decode(r *Reader, v Version) {
+	m.Erasures = ReadSlice(r, m.Erasures, (*Erasure).least, (*Erasure).decode)
+	m.Copies = ReadStrings(r, m.Copies)
+}
+
+func (*Erasure) least() int { return 30 }
+
+func (m *Erasure) append(dst []byte) []byte {
+	dst = AppendString(dst, m.ID)
+	dst = AppendString(dst, m.User)
+	dst = AppendString(dst, m.Reference)
+	dst = Append64(dst, m.Created)
+	dst = AppendStrings(dst, m.Topics)
+	dst = Append64(dst, m.Records)
+	dst = Append64(dst, m.Copies)
+	dst = Append8(dst, m.State)
+	dst = AppendSlice(dst, m.Statements, (*ErasureStatement).append)
+	return dst
+}
+
+func (m *Erasure) decode(r *Reader) {
+	m.ID = r.String()
+	m.User = r.String()
+	m.Reference = r.String()
+	m.Created = r.I64()
+	m.Topics = ReadStrings(r, m.Topics)
+	m.Records = r.I64()
+	m.Copies = r.I64()
+	m.State = ErasureState(r.U8())
+	m.Statements = ReadSlice(r, m.Statements, (*ErasureStatement).least, (*ErasureStatement).decode)
+}
+
+func (*ErasureStatement) least() int { return 3 }
+
+func (m *ErasureStatement) append(dst []byte) []byte {
+	dst = Append8(dst, m.State)
+	dst = AppendText(dst, m.Subject)
+	dst = AppendText(dst, m.Detail)
+	return dst
+}
+
+func (m *ErasureStatement) decode(r *Reader) {
+	m.State = ErasureState(r.U8())
+	m.Subject = r.String()
+	m.Detail = r.String()
+}

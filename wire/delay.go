@@ -182,6 +182,20 @@ type DelayMatch struct {
 	Headers              []Header // only of whole records
 }
 
+// Record returns the content of a whole match. Its offset is -1.
+func (m *DelayMatch) Record() Record {
+	field := func(b []byte, size int32) []byte {
+		switch {
+		case size < 0:
+			return nil
+		case size == 0:
+			return []byte{}
+		}
+		return b
+	}
+	return Record{Offset: -1, Key: field(m.Key, m.KeyBytes), Value: field(m.Value, m.ValueBytes), Headers: m.Headers}
+}
+
 func appendHistory(dst []byte, h []Header) []byte { return appendFilter(dst, Filter{Headers: h}) }
 
 func readHistory(r *Reader) []Header { return readFilter(r).Headers }

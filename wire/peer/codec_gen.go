@@ -36,6 +36,7 @@ const (
 	APIAwaitDelays      API = 94
 	APISlowestReaders   API = 98
 	APIGiveWay          API = 99
+	APIScrubDelays      API = 101
 )
 
 // NewRequest is API.NewRequest for every known API, of brokers or of clients.
@@ -101,6 +102,8 @@ func NewRequest(a API) Message {
 		return new(SlowestReadersRequest)
 	case APIGiveWay:
 		return new(GiveWayRequest)
+	case APIScrubDelays:
+		return new(ScrubDelaysRequest)
 	}
 	return a.NewRequest()
 }
@@ -168,6 +171,8 @@ func NewResponse(a API) Message {
 		return new(SlowestReadersResponse)
 	case APIGiveWay:
 		return new(GiveWayResponse)
+	case APIScrubDelays:
+		return new(ScrubDelaysResponse)
 	}
 	return a.NewResponse()
 }
@@ -2050,4 +2055,46 @@ func (m *GiveWayResponse) AppendTo(dst []byte, v Version) []byte {
 
 // Decode implements Message.
 func (m *GiveWayResponse) Decode(r *Reader, v Version) {
+}
+
+// API implements Message.
+func (*ScrubDelaysRequest) API() API { return APIScrubDelays }
+
+// AppendTo implements Message.
+func (m *ScrubDelaysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append32(dst, m.Shard)
+	dst = AppendCount(dst, len(m.Topics))
+	for j := range m.Topics {
+		dst = Append64(dst, m.Topics[j])
+	}
+	dst = Append64(dst, m.Before)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ScrubDelaysRequest) Decode(r *Reader, v Version) {
+	m.Shard = r.I32()
+	m.Topics = Resize(m.Topics, r.ArrayLen(8))
+	for j := range m.Topics {
+		m.Topics[j] = TopicID(r.U64())
+	}
+	m.Before = Offset(r.I64())
+}
+
+// API implements Message.
+func (*ScrubDelaysResponse) API() API { return APIScrubDelays }
+
+// AppendTo implements Message.
+func (m *ScrubDelaysResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Before)
+	dst = Append64(dst, m.End)
+	dst = AppendBool(dst, m.More)
+	return dst
+}
+
+// Decode implements Message.
+func (m *ScrubDelaysResponse) Decode(r *Reader, v Version) {
+	m.Before = Offset(r.I64())
+	m.End = Offset(r.I64())
+	m.More = r.Bool()
 }

@@ -82,3 +82,18 @@ type ReleaseResponse struct {
 	Epoch wire.Epoch
 	Base  wire.Offset // of the batch, for the audit trail; -1 if it is not known
 }
+
+// ScrubDelaysRequest has a shard replace the pages of some topics that still hold delivered or cancelled records.
+//
+//wire:api 101
+type ScrubDelaysRequest struct {
+	Shard  int32
+	Topics []wire.TopicID
+	Before wire.Offset // only the pages below; -1 at first, and then that of the response
+}
+
+// ScrubDelaysResponse asks for another request if More is set. Otherwise compaction up to End removes those records.
+type ScrubDelaysResponse struct {
+	Before, End wire.Offset
+	More        bool
+}

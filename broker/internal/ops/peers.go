@@ -43,6 +43,7 @@ var PeerTable = []*Operation{
 	{Name: "peer.delay.release", native: viaPeer(delays, (*coordinators.Delays).Release)},
 	{Name: "peer.delay.cancel", native: viaPeer(delays, (*coordinators.Delays).CancelHere)},
 	{Name: "peer.delay.cancel-keys", native: viaPeer(delays, (*coordinators.Delays).CancelInShard)},
+	{Name: "peer.delay.scrub", native: viaPeer(delays, (*coordinators.Delays).Scrub)},
 	{Name: "peer.delay.await", native: viaPeer(delays, (*coordinators.Delays).Await)},
 
 	// Mirrors.

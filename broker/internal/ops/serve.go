@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/backlog"
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/broker/internal/job/cut"
+	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/mirror"
 	"github.com/teralog/teralog/broker/internal/job/storekeys"
 	"github.com/teralog/teralog/broker/internal/ops/activity"
@@ -39,6 +40,7 @@ type Services struct {
 	Cuts         *cut.Service
 	Backlogs     *backlog.Service
 	Backups      *backup.Service
+	Erasures     *erasure.Service
 
 	Topics  *admin.Topics
 	Cluster *admin.Service

@@ -53,7 +53,7 @@ const (
 )
 
 // Table holds every operation of clients.
-var Table = slices.Concat(recordOps, groupOps, queueOps, txnOps, topicOps, clusterOps, securityOps, mirrorOps, backupOps)
+var Table = slices.Concat(recordOps, groupOps, queueOps, txnOps, topicOps, erasureOps, clusterOps, securityOps, mirrorOps, backupOps)
 
 // A selector is a native request and its result of actionOf.
 type selector struct {
@@ -159,6 +159,8 @@ func actionOf(req wire.Message) (any, error) {
 	case *wire.AlterUserRequest:
 		return r.Action, nil
 	case *wire.AlterMirrorRequest:
+		return r.Action, nil
+	case *wire.ErasureRequest:
 		return r.Action, nil
 	case *wire.LoginsRequest:
 		return r.Action, nil

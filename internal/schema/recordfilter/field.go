@@ -19,16 +19,7 @@ type Record struct {
 
 // OfDelay returns the record of a topic that a search for whole delayed records has found.
 func OfDelay(topic string, m *wire.DelayMatch) *Record {
-	field := func(b []byte, size int32) []byte {
-		switch {
-		case size < 0:
-			return nil
-		case size == 0:
-			return []byte{}
-		}
-		return b
-	}
-	return &Record{Topic: topic, Partition: m.ID.Target.Partition, Offset: -1, Key: field(m.Key, m.KeyBytes), Value: field(m.Value, m.ValueBytes), Headers: m.Headers}
+	return &Record{Record: m.Record(), Topic: topic, Partition: m.ID.Target.Partition}
 }
 
 // A Kind of record has its own set of fields.

@@ -124,6 +124,28 @@ func (c Condition) with(text string) Condition {
 	return c
 }
 
+// CheckIdentifies returns an error unless f has only conditions of equality, and one of them is on a record's content and not empty.
+func (f Filter) CheckIdentifies() error {
+	identifies := false
+	for _, c := range f {
+		if c.test != equals || c.field.part == anyText {
+			return errors.New("only FIELD=TEXT is allowed, since a part of a text can match other people's records")
+		}
+		identifies = identifies || c.field.part <= header && len(c.texts[0]) > 0
+	}
+	if !identifies {
+		return errors.New("a condition on the key, the value or a header is required, and its text cannot be empty")
+	}
+	return nil
+}
+
+// Reveals reports whether a text contains what a condition on a record's content asks for, if that is long enough to identify someone.
+func (f Filter) Reveals(text string) bool {
+	return slices.ContainsFunc(f, func(c Condition) bool {
+		return c.field.part <= header && len(c.texts[0]) > 3 && strings.Contains(text, string(c.texts[0]))
+	})
+}
+
 // Matches reports whether f selects the reader's record. It returns an error if no condition is
 // false and one is undecided. That matches schemaregistry.ErrUnavailable if the record is not at fault.
 func (f Filter) Matches(r *Reader) (bool, error) {

@@ -28,7 +28,7 @@ var fieldNames = map[string]string{
 	"key": "key", "value": "value", "payload": "value", "headers": "headers",
 	"time": "time", "timestamp": "time", "ts": "time",
 	"topic": "topic", "partition": "partition", "offset": "offset", "appendtime": "appendTime", "leaderepoch": "leaderEpoch",
-	"tstype": "", "broker": "", "keyerror": "", "valueerror": "", "attempts": "", "redrives": "", "edited": "", "reason": "",
+	"tstype": "", "broker": "", "keyerror": "", "valueerror": "", "attempts": "", "redrives": "", "edited": "", "in": "", "reason": "",
 	"valueschema": "valueSchema", "keyschema": "decoded", "key_schema_id": "decoded", "value_schema_id": "decoded",
 }
 

@@ -283,3 +283,8 @@ func (d *Delays) CountOfUser(_ *admission.Caller, req *wire.UserDelaysRequest, r
 		reply(&wire.UserDelaysResponse{Pending: records}, shard.ListingError(err))
 	})
 }
+
+// Scrub serves an erasure's request to the leader of a shard.
+func (d *Delays) Scrub(req *peer.ScrubDelaysRequest, reply func(wire.Message, error)) {
+	d.coordinator.Scrub(*req, func(resp *peer.ScrubDelaysResponse, err error) { reply(resp, err) })
+}

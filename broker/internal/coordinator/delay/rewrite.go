@@ -157,11 +157,17 @@ func (r *rewriter) eraseNext() int {
 	if p == nil || !p.isPending() {
 		return 0
 	}
-	if part := m.c.config.Mirroring(p.target.id); p.imported() && (part.Promoting || part.Void != VoidNone) || m.load(p) != nil { // see Count.Boundary
+	if !r.mayReplace(p) {
 		r.eraseLater(p, 0)
 		return 0
 	}
 	return r.replace([]*page{p})
+}
+
+// mayReplace loads a pending page, and reports whether it can be replaced now; see Count.Boundary.
+func (r *rewriter) mayReplace(p *page) bool {
+	part := r.m.c.config.Mirroring(p.target.id)
+	return !(p.imported() && (part.Promoting || part.Void != VoidNone)) && r.m.load(p) == nil
 }
 
 // mergeNext returns the size of the pages that it has replaced. Targets take turns.

@@ -43,6 +43,19 @@ func (w *worker) listQuarantine() {
 	w.copies.Store(&copies)
 }
 
+// Quarantined returns the folders with records that a partition has given up. It waits for the disks.
+func (s *Service) Quarantined(id wire.PartitionID) (paths []string) {
+	for _, w := range s.workers.Values() {
+		w.listQuarantine()
+		for _, q := range *w.copies.Load() {
+			if q.id == id {
+				paths = append(paths, q.path)
+			}
+		}
+	}
+	return paths
+}
+
 func (w *worker) quarantineBytes() (bytes int64) {
 	if copies := w.copies.Load(); copies != nil {
 		for _, q := range *copies {

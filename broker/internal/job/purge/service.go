@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -167,6 +168,21 @@ func (s *Service) Hasten(p *repl.Partition) {
 	if v.Err == nil && v.Log.Unpurged(before) {
 		s.Local(&wire.PurgeRequest{ID: p.ID(), Before: before})
 	}
+}
+
+// Round returns a value that changes when a round begins.
+func (s *Service) Round() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.nextRound
+}
+
+// Throttle counts other rewrites in a directory against the rate, and waits as long as that takes.
+func (s *Service) Throttle(co *task.Coro, dir *storage.Dir, bytes int64) {
+	w := s.workers.Get(dir)
+	w.setRate()
+	w.throttle.Take(s.Now(), bytes)
+	co.Sleep(w.throttle.Wait(s.Now()))
 }
 
 // Due returns the offset below which a partition's records are to be removed by now.

@@ -56,8 +56,7 @@ func (w *worker) run() {
 	if w.listDue.Swap(false) && !w.closed.Load() {
 		w.listQuarantine()
 	}
-	rate := w.rate.Load()
-	w.throttle.Set(rate, max(rate/10, 2*stepBytes))
+	w.setRate()
 	switch now := w.Now(); {
 	case w.lent.Load() || w.closed.Load():
 	case w.p == nil:
@@ -69,6 +68,11 @@ func (w *worker) run() {
 	default:
 		w.step(now)
 	}
+}
+
+func (w *worker) setRate() {
+	rate := w.rate.Load()
+	w.throttle.Set(rate, max(rate/10, 2*stepBytes))
 }
 
 // next picks a replica of this directory that is due.

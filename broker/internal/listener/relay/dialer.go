@@ -36,6 +36,9 @@ type Dialer struct {
 // Dialer returns the dialer of a caller.
 func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, as: identityOf(who)} }
 
+// OwnDialer returns the dialer for a broker's own work, to which no access rule applies.
+func (r Relay) OwnDialer() *Dialer { return &Dialer{relay: r, as: ownIdentity} }
+
 // changingAPIs are the requests by which actions change something.
 var changingAPIs = []wire.API{
 	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, wire.APICancelKeys,

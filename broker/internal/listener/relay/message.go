@@ -15,6 +15,12 @@ type Identity struct {
 	Addr      string // host:port
 }
 
+// ownIdentity is that of a broker. No client has it, since an address of one has a port.
+var ownIdentity = Identity{Addr: "broker"}
+
+// IsBroker reports whether the request is a broker's own.
+func (i Identity) IsBroker() bool { return i == ownIdentity }
+
 func identityOf(who *admission.Caller) Identity { return Identity{who.Identity(), who.Addr} }
 
 // A Request is an encoded native request and its sender.

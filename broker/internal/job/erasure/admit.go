@@ -1,0 +1,183 @@
+package erasure
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/wire"
+)
+
+const (
+	maxTopics     = 100  // of one erasure
+	maxPartitions = 1000 // of one request
+)
+
+var validID = regexp.MustCompile(`^\d{8}-\d{6}-[a-z0-9]{6}$`)
+
+func invalid(format string, args ...any) error {
+	return wire.Errorf(wire.CodeInvalidRequest, format, args...)
+}
+
+// withCurrent replies with what f makes of current metadata, unless f has taken the reply over by returning neither.
+func (s *Service) withCurrent(reply func(wire.Message, error), f func(*coord.Image) (wire.Message, error)) {
+	s.Node.Barrier(func(err error) {
+		var resp wire.Message
+		if err == nil {
+			resp, err = f(s.Node.Image())
+		}
+		if resp != nil || err != nil {
+			reply(resp, err)
+		}
+	})
+}
+
+// Plan names the topics that may hold copies of the records of those in req.
+func (s *Service) Plan(_ *admission.Caller, req *wire.ErasureRequest, reply func(wire.Message, error)) {
+	s.withCurrent(reply, func(image *coord.Image) (wire.Message, error) {
+		if err := checkTopics(image, req.Topics); err != nil {
+			return nil, err
+		}
+		resp := new(wire.ErasureResponse)
+		for _, t := range s.copies(image, req.Topics) {
+			resp.Copies = append(resp.Copies, t.Name)
+		}
+		return resp, nil
+	})
+}
+
+// copies returns the retry, dead-letter and delay topics of some topics, and those of undeliverable delays.
+func (s *Service) copies(image *coord.Image, topics []string) (all []*coord.Topic) {
+	owners := s.Owners(image)
+	for t := range image.AllTopics() {
+		named := func(origin string) bool { return slices.Contains(topics, origin) || origin == wire.Wildcard } // which stands for unknown ones
+		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(owners.Origins(t.Name), named) && !t.Trashed() {
+			all = append(all, t)
+		}
+	}
+	return all
+}
+
+func checkTopics(image *coord.Image, names []string) error {
+	if len(names) == 0 || len(names) > maxTopics {
+		return invalid("an erasure names 1 to %d topics, not %d", maxTopics, len(names))
+	}
+	for _, name := range names {
+		switch t := image.Topic(name); {
+		case strings.HasPrefix(name, "@") || strings.HasPrefix(name, backupapi.AuditPrefix):
+			return invalid("%.250s is an audit trail or an internal topic, from which nothing can be erased", name)
+		case t == nil:
+			return wire.Errorf(wire.CodeUnknownTopic, "there is no topic %.250q", name)
+		case t.Config.Mirror == coord.MirrorTarget || t.Config.Mirror == coord.MirrorRestoring:
+			return invalid("%s is being written by a mirror or a restore; erase in the mirror's source, or wait for the restore", name)
+		case t.Config.DelayTarget != "":
+			return invalid("%s is a delay topic; name its target, %s", name, t.Config.DelayTarget)
+		case wire.IsRetryTopic(name) || wire.IsDeadLetterTopic(name):
+			return invalid("%s holds copies; name the topic of their originals", name)
+		}
+	}
+	return nil
+}
+
+// Add stores the positions that a client has found.
+func (s *Service) Add(who *admission.Caller, req *wire.ErasureRequest, reply func(wire.Message, error)) {
+	s.withCurrent(reply, func(image *coord.Image) (wire.Message, error) {
+		ops, err := s.admit(image, audit.Principal(who), req)
+		if err != nil {
+			return nil, err
+		}
+		s.Node.Submit(coord.Put{Ops: ops}, func(_ coord.Result, err error) {
+			if wire.CodeOf(err) == wire.CodeConflict { // with an earlier attempt
+				err = wire.Errorf(wire.CodeBusy, "the erasure has changed meanwhile")
+			}
+			reply(new(wire.ErasureResponse), err)
+		})
+		return nil, nil
+	})
+}
+
+// admit returns the operations of a request. A repeat of one that has been applied adds nothing.
+func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureRequest) ([]coord.Op, error) {
+	if err := checkTopics(image, req.Topics); err != nil {
+		return nil, err
+	}
+	h, exists := erased.Find(image, req.ID)
+	switch {
+	case !validID.MatchString(req.ID):
+		return nil, invalid("%.60q is no id of an erasure", req.ID)
+	case len(req.Reference) > wire.MaxErasureReference || strings.ContainsFunc(req.Reference, unicode.IsControl):
+		return nil, invalid("a reference is one line of at most %d bytes", wire.MaxErasureReference)
+	case exists && (h.User != user || !slices.Equal(h.Topics, req.Topics)):
+		return nil, invalid("the erasure %s is another one", req.ID)
+	case !exists:
+		h = erased.Header{ID: req.ID, User: user, Reference: req.Reference, Created: s.Node.Now().Wall, Topics: req.Topics, Urgent: req.Urgent}
+	}
+	parts, err := s.partsOf(image, req)
+	if err != nil {
+		return nil, err
+	}
+	ops := erased.AddOps(image, parts)
+	switch {
+	case h.Phase > erased.Searching && !h.Interrupted && len(ops) > 0:
+		return nil, invalid("the erasure %s is complete", req.ID)
+	case h.Phase > erased.Searching && !h.Interrupted:
+		return nil, nil
+	case req.Complete:
+		h.Phase = erased.Submitted
+	default:
+		h.Phase = erased.Searching
+	}
+	h.Interrupted, h.Unreadable, h.Cancelled = false, max(req.Unreadable, 0), max(req.Cancelled, 0)
+	return s.withSpace(image, append(ops, h.Op()))
+}
+
+func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts []erased.Part, _ error) {
+	copies, records := s.copies(image, req.Topics), 0
+	for _, p := range req.Partitions {
+		t, err := image.Resolve(p.ID)
+		if err != nil {
+			return nil, err
+		}
+		if records += len(p.Records); records > wire.MaxErasedPerRequest || len(req.Partitions) > maxPartitions {
+			return nil, invalid("a request names at most %d records in %d partitions", wire.MaxErasedPerRequest, maxPartitions)
+		}
+		if !slices.Contains(req.Topics, t.Name) && (!slices.Contains(copies, t) || !strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)) {
+			return nil, invalid("%s is not among the topics of the erasure", t.Name)
+		}
+		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name}
+		if t.Config.Cleanup.Compacts() { // a follower may have values that the search has not seen
+			like.CompactTo = max(p.End, 0)
+		}
+		if len(p.Records) > 0 || like.CompactTo > 0 {
+			parts = append(parts, erased.NewParts(like, wire.SortErased(p.Records))...)
+		}
+	}
+	return parts, nil
+}
+
+// withSpace adds the operations that forget the oldest finished erasures, if the tables are full.
+func (s *Service) withSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, error) {
+	if erased.Bytes(image) < erased.MaxBytes {
+		return ops, nil
+	}
+	const forgottenAtOnce = 20
+	all, forgotten := ops, 0
+	for h := range erased.Headers(image) {
+		if h.Phase == erased.Swept && s.receipt(image, h).State <= wire.ErasureRemains {
+			all = append(all, erased.ForgetOps(image, h.ID)...)
+			if forgotten++; forgotten == forgottenAtOnce {
+				break
+			}
+		}
+	}
+	if forgotten == 0 {
+		return nil, wire.Errorf(wire.CodeQuota, "the unfinished erasures have reached their limit of %d MiB; see `teralog erasure ls`", erased.MaxBytes>>20)
+	}
+	return all[:max(len(erased.Fitting(all)), len(ops))], nil
+}

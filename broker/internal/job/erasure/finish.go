@@ -1,0 +1,46 @@
+package erasure
+
+import (
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
+)
+
+// finishParts closes the parts that all parties have checked, on the controller.
+func (s *Service) finishParts(co *task.Coro) (again bool) {
+	if !s.isController() {
+		return false
+	}
+	ops, more := finishOps(s.Node.Image())
+	_ = s.put(co, ops) // a later pass finds the same
+	return more
+}
+
+// finishOps returns one command's worth of them. A part's operations are never split.
+func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
+	add := func(some ...coord.Op) bool {
+		if more = len(erased.Fitting(append(ops, some...))) < len(ops)+len(some); !more {
+			ops = append(ops, some...)
+		}
+		return !more
+	}
+	for p := range erased.Open(image, "") {
+		switch x := erased.ProgressOf(image, p); {
+		case x.State == nil && !image.Deleted(p.Partition.Topic): // its files are gone
+			if !add(erased.FinishOps(image, p, nil)...) {
+				return ops, true
+			}
+		case x.Complete() && !add(erased.FinishOps(image, p, x.State.Replicas)...):
+			return ops, true
+		}
+	}
+	for item := range image.Items(erased.ConfirmationsTable, "") { // one may arrive after its part is finished
+		part := item.Key[:strings.LastIndexByte(item.Key, '/')]
+		if _, open := image.Get(erased.OpenTable, part); !open && !add(coord.Op{Table: erased.ConfirmationsTable, Key: item.Key, Delete: true}) {
+			break
+		}
+	}
+	return ops, more
+}

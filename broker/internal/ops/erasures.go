@@ -1,0 +1,47 @@
+package ops
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/teralog/teralog/broker/internal/job/erasure"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/wire"
+)
+
+func erasures(s *Services) *erasure.Service { return s.Erasures }
+
+var erasureOps = []*Operation{
+	{Name: "erasure.list", Needs: Rights{Topic: describe}, Note: "on each topic of an erasure; others are left out", Level: feature.Erasures, subject: "an erasure",
+		native: via(erasures, (*erasure.Service).List), actions: []any{wire.ErasureList}, check: on(checkListErasures)},
+	{Name: "erasure.plan", Needs: Rights{Topic: read}, Level: feature.Erasures, subject: "an erasure",
+		native: via(erasures, (*erasure.Service).Plan), actions: []any{wire.ErasurePlan}, check: on(needErasedTopics)},
+	{Name: "erasure.create", Needs: Rights{Topic: remove}, Note: "also `read` on the topics with copies, and `write` to cancel delayed records",
+		Audit: "erasure.create", Level: feature.Erasures, subject: "an erasure",
+		native: via(erasures, (*erasure.Service).Add), actions: []any{wire.ErasureAdd}, check: on(checkAddErasure)},
+}
+
+func checkListErasures(c *check, _ *wire.ErasureRequest) {
+	filter(c, func(r *wire.ErasureResponse) {
+		r.Erasures = without(r.Erasures, func(e wire.Erasure) bool {
+			return slices.ContainsFunc(e.Topics, func(name string) bool { return c.hides(topic, name) })
+		})
+	})
+}
+
+func needErasedTopics(c *check, req *wire.ErasureRequest) {
+	for _, name := range req.Topics {
+		c.need(topic, name)
+	}
+}
+
+func checkAddErasure(c *check, req *wire.ErasureRequest) {
+	needErasedTopics(c, req)
+	records := 0
+	for _, p := range req.Partitions {
+		records += len(p.Records)
+	}
+	if len(req.Topics) > 0 {
+		c.audit(topic, req.Topics[0], "id=%.40s topics=%.2000s positions=%d reference=%.200q", req.ID, strings.Join(req.Topics, ","), records, req.Reference)
+	}
+}

@@ -1,0 +1,221 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/internal/rules/delaysearch"
+	"github.com/teralog/teralog/wire"
+)
+
+// An ErasureQuery selects the records to erase. It stays in the client: the brokers store only positions.
+type ErasureQuery struct {
+	Topics []string
+	// Match reports whether a record is to go. It also gets the retries, dead letters and delayed records
+	// of Topics, and may get a record twice. Its calls do not overlap, and an error ends the search.
+	Match func(*FoundRecord) (bool, error)
+	// Lookups may return filters for one of Topics, of which each record to erase matches one. The brokers then apply those, with an index if they have one.
+	Lookups func(topic string) ([]wire.Filter, error)
+}
+
+// An ErasurePlan is what a search has found. It is not safe for concurrent use.
+type ErasurePlan struct {
+	// Found counts the matches by the topic that has them, which for a copy is not one of the query's.
+	Found map[string]int64
+
+	c        *Client
+	query    ErasureQuery
+	searches []*topicSearch
+	total    int64
+	records  map[TopicPartition][]wire.ErasedRecord // not yet submitted
+	delays   map[DelayID]bool                       // false once it has been handled, or if the brokers will do that
+}
+
+// PlanErasure searches some topics and their copies, and changes nothing. It needs feature level 7, and the right to read them all.
+func (o Operator) PlanErasure(ctx context.Context, q ErasureQuery) (*ErasurePlan, error) {
+	q.Topics = slices.Compact(slices.Sorted(slices.Values(q.Topics)))
+	var resp wire.ErasureResponse
+	if err := o.askAny(ctx, &wire.ErasureRequest{Action: wire.ErasurePlan, Topics: q.Topics}, &resp); err != nil {
+		return nil, err
+	}
+	p := &ErasurePlan{Found: map[string]int64{}, c: o.Client, query: q, records: map[TopicPartition][]wire.ErasedRecord{}, delays: map[DelayID]bool{}}
+	for i, topic := range slices.Concat(q.Topics, resp.Copies) {
+		s := &topicSearch{c: o.Client, topic: topic, filters: []wire.Filter{{}}, visit: p.visit}
+		if i < len(q.Topics) && q.Lookups != nil {
+			var err error
+			if s.filters, err = q.Lookups(topic); err != nil {
+				return nil, err
+			}
+		}
+		p.searches = append(p.searches, s)
+	}
+	return p, p.search(ctx)
+}
+
+func (p *ErasurePlan) search(ctx context.Context) error {
+	for _, s := range p.searches {
+		if err := s.run(ctx); err != nil {
+			return fmt.Errorf("search %s: %w", s.topic, err)
+		}
+	}
+	return nil
+}
+
+func (p *ErasurePlan) visit(r *FoundRecord) error {
+	ofHandler := wire.IsRetryTopic(r.In.Topic) || wire.IsDeadLetterTopic(r.In.Topic)
+	if ofHandler && !slices.Contains(p.query.Topics, r.Topic) { // of another topic of its group, or a notice
+		return nil
+	}
+	if _, known := p.delays[deref(r.Delay)]; known {
+		return nil
+	}
+	if matches, err := p.query.Match(r); !matches || err != nil {
+		return err
+	}
+	if p.total++; p.total > wire.MaxErased {
+		return wire.Errorf(wire.CodeTooLarge, "an erasure takes at most %d records", wire.MaxErased)
+	}
+	p.Found[r.In.Topic]++
+	if r.Delay != nil {
+		p.delays[*r.Delay] = !r.IsCopy()
+	}
+	if origin := (TopicPartition{r.Topic, r.Partition}); r.Delay == nil || r.IsCopy() { // the brokers find the copies by their original
+		p.records[origin] = append(p.records[origin], wire.ErasedRecord{Offset: r.Offset, AppendTime: r.AppendTime, Time: r.Time})
+	}
+	return nil
+}
+
+func deref[T any](p *T) (v T) {
+	if p != nil {
+		v = *p
+	}
+	return v
+}
+
+// Total returns the sum of Found.
+func (p *ErasurePlan) Total() int64 { return p.total }
+
+// ErasureOptions modify ErasurePlan.Erase.
+type ErasureOptions struct {
+	Reference  string // for the receipt and the audit trail, such as a ticket's number; it must not identify the person
+	Urgent     bool   // rewrite at once, instead of with the next round of purges
+	Unreadable int64  // for the receipt: the records that Match could not judge
+}
+
+// maxErasureRounds bounds how often Erase searches for delayed records that it could not cancel.
+const maxErasureRounds = 20
+
+// Erase cancels the pending records of the plan, and has the brokers remove the others for good, with their copies, and
+// with any matches that have arrived since. It needs the right to delete from the topics. It returns the erasure's id
+// once the brokers have taken it over, and with an error if they know a part of it; see Operator.AwaitErasure.
+func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _ error) {
+	req := wire.ErasureRequest{Action: wire.ErasureAdd, Topics: p.query.Topics, Reference: o.Reference, Urgent: o.Urgent, Unreadable: o.Unreadable,
+		ID: time.Now().UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])}
+	if err := p.send(ctx, req); err != nil { // which checks the rights before anything is cancelled
+		return "", err
+	}
+	for round := 1; ; round++ {
+		var pending []DelayID
+		for id, isPending := range p.delays {
+			if isPending {
+				pending = append(pending, id)
+				delete(p.delays, id) // the next search finds it again if its transaction is open
+			}
+		}
+		cancelled, err := delaysearch.CancelAll(pending, func(id DelayID) error { return p.c.CancelDelay(ctx, id) })
+		req.Cancelled += cancelled
+		if err == nil {
+			err = p.search(ctx)
+		}
+		req.Complete = !slices.Contains(slices.Collect(maps.Values(p.delays)), true) && cancelled == int64(len(pending))
+		if err == nil && (req.Complete || round == maxErasureRounds) {
+			err = p.submit(ctx, req)
+		}
+		switch {
+		case err != nil || req.Complete:
+			return req.ID, err
+		case round == maxErasureRounds:
+			return req.ID, wire.Errorf(wire.CodeConflict, "delayed records that match keep arriving, or are in an open transaction; erase again when that has ended")
+		}
+		task.Sleep(ctx, time.Duration(round)*50*time.Millisecond)
+	}
+}
+
+func (p *ErasurePlan) send(ctx context.Context, req wire.ErasureRequest) error {
+	return sendChange(ctx, p.c.askAny, &req, new(wire.ErasureResponse))
+}
+
+// submit sends the records that have been found. Only the last request has req.Complete.
+func (p *ErasurePlan) submit(ctx context.Context, req wire.ErasureRequest) error {
+	const maxPartitions = 1000
+	part, count := req, 0
+	part.Complete = false
+	for _, s := range p.searches {
+		ids, err := p.c.partitionIDs(ctx, s.topic)
+		if err != nil {
+			return err
+		}
+		for n, end := range s.ends {
+			records := p.records[TopicPartition{s.topic, int32(n)}]
+			for first := slices.Contains(p.query.Topics, s.topic); first || len(records) > 0; first = false {
+				taken := min(len(records), wire.MaxErasedPerRequest-count)
+				part.Partitions = append(part.Partitions, wire.ErasedPartition{ID: ids[n], End: end, Records: records[:taken]})
+				if records, count = records[taken:], count+taken; count < wire.MaxErasedPerRequest && len(part.Partitions) < maxPartitions {
+					continue
+				}
+				if err := p.send(ctx, part); err != nil {
+					return err
+				}
+				part.Partitions, count = nil, 0
+			}
+		}
+	}
+	part.Complete = req.Complete
+	return p.send(ctx, part)
+}
+
+// ListErasures returns the newest 10,000 erasures whose topics the caller may describe, newest first and without their statements.
+func (o Operator) ListErasures(ctx context.Context) ([]wire.Erasure, error) {
+	var resp wire.ErasureResponse
+	err := o.askAny(ctx, &wire.ErasureRequest{Action: wire.ErasureList}, &resp)
+	return resp.Erasures, err
+}
+
+// DescribeErasure returns the receipt of an erasure.
+func (o Operator) DescribeErasure(ctx context.Context, id string) (wire.Erasure, error) {
+	var resp wire.ErasureResponse
+	if err := o.askAny(ctx, &wire.ErasureRequest{Action: wire.ErasureList, ID: id}, &resp); err != nil {
+		return wire.Erasure{}, err
+	}
+	if id == "" || len(resp.Erasures) != 1 {
+		return wire.Erasure{}, wire.Errorf(wire.CodeOutOfRange, "there is no erasure %.60q", id)
+	}
+	return resp.Erasures[0], nil
+}
+
+// AwaitErasure returns the receipt once no statement is unconfirmed. It waits for a broker that is down. If a hold
+// is all that is left, it returns the receipt with an error. waiting, if not nil, is told each new reason to wait.
+func (o Operator) AwaitErasure(ctx context.Context, id string, waiting func(wire.ErasureStatement)) (wire.Erasure, error) {
+	var told wire.ErasureStatement
+	for {
+		e, err := o.DescribeErasure(ctx, id)
+		switch {
+		case err != nil || e.State < wire.ErasureHeld:
+			return e, err
+		case e.State == wire.ErasureHeld:
+			return e, wire.Errorf(wire.CodeConflict, "%s: %s", e.Statements[0].Subject, e.Statements[0].Detail)
+		case waiting != nil && e.Statements[0] != told:
+			told = e.Statements[0]
+			waiting(told)
+		}
+		if !task.Sleep(ctx, 500*time.Millisecond) {
+			return e, ctx.Err()
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package wire
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// An ErasedRecord names a record without any of its content. Offsets are used again after
+// a promotion or a restore, so each time tells it from another record at the same offset.
+type ErasedRecord struct {
+	Offset     Offset
+	AppendTime int64 // of its batch, in ms; NotStored if only its copies are known
+	Time       int64 // its own, in ms, which its retries and dead letters repeat
+}
+
+// NotStored is the AppendTime of a record that has left its topic, or was not found there.
+const NotStored int64 = math.MinInt64
+
+// ErasedRecords are those of one partition, sorted and without repeats.
+type ErasedRecords []ErasedRecord
+
+// SortErased sorts records in place and removes repeats.
+func SortErased(records []ErasedRecord) ErasedRecords {
+	slices.SortFunc(records, func(a, b ErasedRecord) int {
+		return cmp.Or(cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.AppendTime, b.AppendTime), cmp.Compare(a.Time, b.Time))
+	})
+	return slices.Compact(records)
+}
+
+// Within returns the records in [from, to).
+func (e ErasedRecords) Within(from, to Offset) ErasedRecords {
+	search := func(e ErasedRecords, at Offset) int {
+		i, _ := slices.BinarySearchFunc(e, at, func(r ErasedRecord, at Offset) int { return cmp.Compare(r.Offset, at) })
+		return i
+	}
+	e = e[search(e, from):]
+	return e[:search(e, to)]
+}
+
+// Stored returns a copy of the records that have a place in the log.
+func (e ErasedRecords) Stored() ErasedRecords {
+	return slices.DeleteFunc(slices.Clone(e), func(r ErasedRecord) bool { return r.AppendTime == NotStored })
+}
+
+// AppendErased appends the verified batch b without the erased records, and returns how many it has left out.
+// If that is none, it appends nothing. The result keeps b's offsets, producer, sequence and transaction.
+func (b Batch) AppendErased(dst []byte, erased ErasedRecords) (_ []byte, removed int, _ error) {
+	inBatch := func(r ErasedRecord) bool { return r.AppendTime == b.AppendTime() }
+	erased = erased.Within(b.BaseOffset(), b.NextOffset())
+	if b.Control() || b.Count() == 0 || !slices.ContainsFunc(erased, inBatch) {
+		return dst, 0, nil
+	}
+	d := Decoder{MaxRecords: math.MaxInt32}
+	defer d.Release()
+	keep := make([]bool, 0, b.Count())
+	err := b.Records(&d, func(r *Record) error {
+		goes := slices.ContainsFunc(erased.Within(r.Offset, r.Offset+1), inBatch)
+		if keep = append(keep, !goes); goes {
+			removed++
+		}
+		return nil
+	})
+	switch {
+	case err != nil || removed == 0:
+		return dst, 0, err
+	case removed == len(keep):
+		return b.AppendEmpty(dst, true), removed, nil
+	}
+	dst, err = b.appendSubset(dst, &d, keep, b.Attributes())
+	return dst, removed, err
+}
