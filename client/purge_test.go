@@ -1,7 +1,6 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/disksearch"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
@@ -31,17 +31,8 @@ func (r *logRig) holders(disks ...*vfs.MemFS) (names []string) {
 		disks = append(disks, r.Disk(n+1))
 	}
 	for i, disk := range disks {
-		disk = disk.Clone()
-		for _, name := range filesWithSuffix(disk, "/", "") {
-			f, err := disk.Open(name, vfs.ReadWrite)
-			r.ok(err)
-			size, err := f.Size()
-			r.ok(err)
-			data := make([]byte, size)
-			n, _ := f.ReadAt(data, 0)
-			if f.Close(); bytes.Contains(data[:n], []byte(secret)) {
-				names = append(names, fmt.Sprint(i, name))
-			}
+		for _, name := range disksearch.Holders(disk, secret) {
+			names = append(names, fmt.Sprint(i, name))
 		}
 	}
 	return names
