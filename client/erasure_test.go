@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/disksearch"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -92,4 +95,265 @@ func TestErasureLeavesEverythingElse(t *testing.T) {
 			r.wantHolders(0)
 		})
 	}
+}
+
+func TestErasureKeepsTransactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newLogRig(t, 3), t.Context()
+		r.ok(r.create())
+		tx, err := r.c.NewTxnProducer(ctx, "x", client.TxnOptions{Timeout: 10 * time.Minute})
+		r.ok(err)
+		write := func(records ...client.Record) {
+			r.ok(tx.Begin())
+			_, err := tx.ProduceAll(ctx, records, nil)
+			r.ok(errors.Join(err, tx.Flush(ctx)))
+		}
+		write(hidden("a"), numbered(0, 10))
+		r.ok(tx.Commit(ctx))
+		write(numbered(100, 10), hidden("a"))
+		r.ok(tx.Abort(ctx))
+		write(hidden("a"))
+		r.ok(tx.Abort(ctx))
+		write(hidden("a"), numbered(1, 10)) // stays open
+
+		r.erase(4)
+		r.wantHolders(0)
+		r.ok(tx.Commit(ctx))
+		for range 2 {
+			r.want(client.Start(), 0, 2)
+			for n := 1; n <= 3; n++ {
+				r.Kill(n)
+			}
+			r.Restart()
+		}
+	})
+}
+
+func TestErasureWaitsForAReplicaAndAHold(t *testing.T) {
+	testenv.Medium(t)
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newLogRig(t, 3, purgeWithin(time.Minute)), t.Context()
+		r.ok(r.create())
+		r.put(hidden("a"))
+		r.fill(0, 5)
+		r.awaitISR(3)
+		r.ok(r.c.Operator().HoldTopic(ctx, "t", time.Time{}))
+		id := r.startErasure(1, false)
+		time.Sleep(2 * time.Minute)
+		r.awaitErasure(id, wire.ErasureHeld)
+		r.wantHolders(3)
+
+		r.Stop(3)
+		r.ok(r.c.Operator().ReleaseHold(ctx, "t"))
+		time.Sleep(10 * time.Minute)
+		r.wantHolders(1)
+		r.want(client.Start(), 0, 5)
+		health, err := r.c.Health(ctx)
+		if text := fmt.Sprint(health); err != nil || !strings.Contains(text, "erasure_overdue") || !strings.Contains(text, "node 3 (it is down)") {
+			t.Errorf("health is %s: %v", text, err)
+		}
+		r.Restart(3)
+		r.awaitErasure(id, wire.ErasureConfirmed)
+		r.wantHolders(0)
+		if health, err := r.c.Health(ctx); err != nil || strings.Contains(fmt.Sprint(health), "erasure") {
+			t.Errorf("health is %v: %v", health, err)
+		}
+	})
+}
+
+func TestErasedKeyHasNoOlderValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLogRig(t, 3)
+		r.ok(r.create("cleanup.policy=compact"))
+		r.put(client.Record{Topic: "t", Key: []byte("a"), Value: []byte("an older value")})
+		r.fill(0, 10)
+		r.put(hidden("a"))
+		r.erase(1)
+		r.wantHolders(0)
+		r.want(client.Start(), 0, 10)
+		for n := 1; n <= 3; n++ {
+			if names := disksearch.Holders(r.Disk(n), "an older value"); names != nil {
+				t.Errorf("node %d has the older value in %q", n, names)
+			}
+		}
+	})
+}
+
+func TestErasureClearsIndexes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLogRig(t, 1)
+		r.ok(r.create("index.keys=on"))
+		r.put(hidden("a"))
+		r.fill(0, 10)
+		time.Sleep(time.Minute)
+		if n := r.indexesWith(r.Disk(1), byKey("a").Filter); n != 1 {
+			t.Fatalf("%d indexes have the key", n)
+		}
+		r.erase(1)
+		for range 2 {
+			if n, found := r.indexesWith(r.Disk(1), byKey("a").Filter), r.lookup(byKey("a")); n != 0 || len(found) != 0 || len(r.lookup(byKey(0))) != 1 {
+				t.Fatalf("%d indexes have the key, and a look-up finds %v", n, found)
+			}
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
+func TestErasureRemovesDelays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newLogRig(t, 3), t.Context()
+		r.ok(r.create())
+		_, err := r.c.CreateTopic(ctx, client.TopicSpec{Name: "later", Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "t"}}})
+		r.ok(err)
+		viaTopic := hidden("c")
+		viaTopic.Topic, viaTopic.Headers = "later", []wire.Header{{Key: []byte("delay"), Value: []byte("3d")}}
+		r.put(viaTopic)
+		_, err = r.p.ScheduleAll(ctx, []client.DelayedRecord{ // in one page, of which a part is delivered
+			{Record: hidden("a"), After: time.Second}, {Record: numbered(0, 10), After: 5 * time.Minute}, {Record: hidden("b"), After: 5 * time.Minute}})
+		r.ok(err)
+		time.Sleep(20 * time.Second)
+
+		if e := r.erase(3); e.Records != 1 || e.Copies != 2 {
+			t.Errorf("the receipt is %+v", e)
+		}
+		r.wantHolders(0)
+		time.Sleep(5 * time.Minute)
+		r.want(client.Start(), 0, 1)
+	})
+}
+
+// handleSecret writes a secret and then the number 1 under one key, and starts a handler that takes some time to fail the secret.
+func (r *logRig) handleSecret(retry client.RetryPolicy, takes time.Duration) (finished *numberLog) {
+	r.put(hidden("a"))
+	r.put(client.Record{Topic: "t", Key: []byte("a"), Value: []byte("1")})
+	finished, ended := new(numberLog), make(chan struct{})
+	go func() {
+		defer close(ended)
+		err := r.c.Handle(r.t.Context(), client.HandlerOptions{Group: "g", Topics: []string{"t"}, Retry: retry}, func(_ context.Context, d client.Delivery) error {
+			if bytes.Contains(d.Value, []byte(secret)) {
+				time.Sleep(takes)
+				return errors.New(secret)
+			}
+			finished.add(numberIn(d.Value))
+			return nil
+		})
+		if !errors.Is(err, context.Canceled) {
+			r.t.Error(err)
+		}
+	}()
+	r.t.Cleanup(func() { <-ended })
+	return finished
+}
+
+func (r *logRig) wantSecretFinished(finished *numberLog) {
+	r.t.Helper()
+	for range 2 {
+		r.wantHolders(0)
+		time.Sleep(4 * time.Minute)
+	}
+	r.put(client.Record{Topic: "t", Key: []byte("a"), Value: []byte("2")})
+	time.Sleep(time.Second)
+	if got := fmt.Sprint(finished.all()); got != "[1 2]" {
+		r.t.Errorf("the handler has finished %s", got)
+	}
+}
+
+func TestErasureRemovesRetriesAndLetters(t *testing.T) {
+	testenv.Medium(t)
+	soon, late := []time.Duration{time.Second}, []time.Duration{time.Hour}
+	for name, c := range map[string]struct {
+		retry  client.RetryPolicy
+		takes  time.Duration
+		copies int64
+	}{
+		"dead letter":       {client.RetryPolicy{}, 0, 1},
+		"after retries":     {client.RetryPolicy{Mode: client.RetryDelayed, Delays: soon}, 0, 1},
+		"delayed":           {client.RetryPolicy{Mode: client.RetryDelayed, Delays: late}, 0, 1},
+		"ordered":           {client.RetryPolicy{Mode: client.RetryOrdered, Delays: late}, 0, 1},
+		"in place":          {client.RetryPolicy{Delays: late}, 0, 0},
+		"for ever":          {client.RetryPolicy{Delays: soon, Forever: true}, 10 * time.Second, 0},
+		"at work":           {client.RetryPolicy{}, 3 * time.Minute, 0},
+		"at work, in order": {client.RetryPolicy{Mode: client.RetryOrdered, Delays: late}, 3 * time.Minute, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newLogRig(t, 1)
+				r.ok(r.create())
+				finished := r.handleSecret(c.retry, c.takes)
+				time.Sleep(2 * time.Minute)
+				if e := r.erase(1 + c.copies); e.Records != 1 || e.Copies != c.copies {
+					t.Errorf("the receipt is %+v", e)
+				}
+				r.wantSecretFinished(finished)
+			})
+		})
+	}
+}
+
+func TestQueueGoesOnAfterAnErasure(t *testing.T) {
+	testenv.Medium(t)
+	for name, c := range map[string]struct {
+		limit   string
+		takes   time.Duration
+		matches int64
+	}{"behind a letter": {"1", 0, 2}, "behind a retry": {"10", 0, 1}, "behind a worker": {"1", 3 * time.Minute, 1}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newLogRig(t, 3)
+				r.ok(r.create())
+				r.ok(r.c.Operator().AlterGroup(t.Context(), "g", client.GroupChange{Set: []wire.Setting{
+					{Key: "share.order", Value: "strict"}, {Key: "share.delivery.count.limit", Value: c.limit}, {Key: "share.backoff.ms", Value: "4m"}}}))
+				seen := r.handleSecret(client.RetryPolicy{}, c.takes)
+				time.Sleep(time.Minute)
+				if len(seen.all()) > 0 {
+					t.Fatal("the key does not wait")
+				}
+				r.erase(c.matches)
+				r.wantSecretFinished(seen)
+			})
+		})
+	}
+}
+
+func TestErasuresShareRewritesAndThenCostNothing(t *testing.T) {
+	testenv.Medium(t)
+	synctest.Test(t, func(t *testing.T) {
+		r, ctx := newLogRig(t, 1), t.Context()
+		r.ok(r.create())
+		r.fill(0, 40)
+		for n := range 20 {
+			r.put(hidden(fmt.Sprint("person ", n)))
+		}
+		r.fill(40, 80)
+		time.Sleep(10 * time.Second)
+		rewrites, ids := 0, []string{}
+		r.Disk(1).AfterOp(func(op vfs.Op) {
+			if op.Kind == vfs.OpRename && strings.Contains(op.Name, "topics/t/partition-0000/rewrite-") && strings.Contains(op.Name, ".log") {
+				rewrites++
+			}
+		})
+		for n := range 20 {
+			plan, err := r.c.Operator().PlanErasure(ctx, client.ErasureQuery{Topics: []string{"t"},
+				Match: func(f *client.FoundRecord) (bool, error) { return string(f.Key) == fmt.Sprint("person ", n), nil }})
+			r.ok(err)
+			id, err := plan.Erase(ctx, client.ErasureOptions{})
+			r.ok(err)
+			ids = append(ids, id)
+		}
+		time.Sleep(10 * time.Minute)
+		for _, id := range ids {
+			r.awaitErasure(id, wire.ErasureConfirmed)
+		}
+		r.wantHolders(0)
+		r.want(client.Start(), 0, 80)
+		r.Disk(1).AfterOp(nil)
+		if rewrites < 1 || rewrites > 2 {
+			t.Errorf("%d segments were rewritten for records that lie in two at most", rewrites)
+		}
+		r.Disk(1).ResetCounts()
+		time.Sleep(20 * time.Minute)
+		if reads := r.Disk(1).CountBytes("read:topics/t/"); reads > 0 {
+			t.Errorf("finished erasures have read %d bytes", reads)
+		}
+	})
 }

@@ -125,6 +125,7 @@ type handlerCommitter struct {
 }
 
 func (h *handlerCommitter) commit(ctx context.Context, s *groupSession, who wire.GroupMember, offsets []wire.GroupOffset, jobs []*job) error {
+	h.c.dropErasedMoves(ctx, jobs)
 	var moves []DelayedRecord
 	for _, j := range jobs {
 		if j.move != nil {

@@ -40,6 +40,8 @@ type dispatcher struct {
 	commitErr  error
 	nextCommit time.Duration
 	nextCheck  time.Duration // for the end of the range
+
+	nextErasedCheck time.Duration
 }
 
 func newDispatcher(ctx context.Context, h handling) (d *dispatcher, err error) {
@@ -105,6 +107,9 @@ func (d *dispatcher) advance() {
 			d.start(jobs)
 			d.enqueue(w)
 		}
+	}
+	if d.c.now() >= d.nextErasedCheck {
+		d.finishErased()
 	}
 	if len(d.passed) > 0 || d.c.now() >= d.nextCommit {
 		d.commit()
@@ -211,7 +216,7 @@ func (d *dispatcher) start(jobs []*job) {
 func (d *dispatcher) attempted(j *job, err error) {
 	w := j.window
 	w.noteAttempt(j.Attempt, err)
-	if w.owner.dropped || err != nil && (w.owner.ctx.Err() != nil || !d.failed(j, err)) {
+	if w.owner.dropped || err != nil && !j.erased && (w.owner.ctx.Err() != nil || !d.failed(j, err)) {
 		return
 	}
 	w.finish(j, d.pass)

@@ -17,7 +17,8 @@ import (
 // includes its offset, which fences a stale member from both.
 type handledPartition struct {
 	source, retry window
-	ctx           context.Context // of its handlers
+	id            wire.PartitionID // of the source
+	ctx           context.Context  // of its handlers
 	cancel        context.CancelFunc
 	running       int
 	inCommit      bool // the commit in flight includes it
@@ -54,6 +55,7 @@ func (j *job) divert(delay time.Duration) {
 	p := j.window.owner
 	e := envelope{Delivery: j.Delivery, reason: j.reason, due: dueAfter(delay), diverted: j.key != 0}
 	if j.move = (&DelayedRecord{Record: e.seal(p.retry.TopicPartition)}); e.diverted {
+		j.diverts = true
 		p.diverted[j.key]++
 	}
 }
@@ -70,6 +72,7 @@ func (d *dispatcher) assigned(names []TopicPartition) {
 	byTopic := map[string][]*handledPartition{}
 	for _, name := range names {
 		p, k := new(handledPartition), d.g.claims[name]
+		p.id = k.cursor.id
 		p.ctx, p.cancel = context.WithCancel(d.ctx)
 		p.source = window{TopicPartition: name, owner: p, paused: true}
 		p.retry = window{TopicPartition: TopicPartition{wire.RetryTopic(d.o.Group, name.Topic), name.Partition}, owner: p}

@@ -25,6 +25,8 @@ type job struct {
 	timer     *time.Timer // while it waits for a retry
 	blocking  bool        // it holds up its window
 	finished  bool
+	diverts   bool           // its move begins a diversion
+	erased    bool           // a failure finishes it
 	move      *DelayedRecord // to write together with the commit that passes it
 }
 

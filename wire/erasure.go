@@ -5,6 +5,7 @@ const (
 	ErasureList uint8 = iota
 	ErasurePlan
 	ErasureAdd
+	ErasureCheck
 )
 
 // Limits on an erasure, inclusive.
@@ -17,6 +18,7 @@ const (
 // An ErasureRequest lists erasures (Action 0), asks which other topics may hold copies of the records of
 // Topics (1), or names records to erase (2). The client finds those, so that the brokers learn only their
 // positions. An erasure takes any number of requests with its ID and Topics, and the last has Complete.
+// Action 3 asks which records of Partitions are erased, by their offsets and own times.
 //
 //wire:api 100
 type ErasureRequest struct {
@@ -41,10 +43,11 @@ type ErasedPartition struct {
 	Records []ErasedRecord
 }
 
-// An ErasureResponse has the erasures of a listing, newest first, or the topics of a plan.
+// An ErasureResponse has the erasures of a listing, newest first, the topics of a plan, or the records of a check.
 type ErasureResponse struct {
 	Erasures []Erasure
 	Copies   []string
+	Erased   []ErasedPartition
 }
 
 // An Erasure is a receipt.

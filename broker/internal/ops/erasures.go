@@ -16,6 +16,8 @@ var erasureOps = []*Operation{
 		native: via(erasures, (*erasure.Service).List), actions: []any{wire.ErasureList}, check: on(checkListErasures)},
 	{Name: "erasure.plan", Needs: Rights{Topic: read}, Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).Plan), actions: []any{wire.ErasurePlan}, check: on(needErasedTopics)},
+	{Name: "erasure.check", Needs: Rights{Topic: read}, Note: "handlers ask before they write a retry or a dead letter",
+		native: via(erasures, (*erasure.Service).Check), actions: []any{wire.ErasureCheck}, check: on(checkErased)},
 	{Name: "erasure.create", Needs: Rights{Topic: remove}, Note: "also `read` on the topics with copies, and `write` to cancel delayed records",
 		Audit: "erasure.create", Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).Add), actions: []any{wire.ErasureAdd}, check: on(checkAddErasure)},
@@ -32,6 +34,12 @@ func checkListErasures(c *check, _ *wire.ErasureRequest) {
 func needErasedTopics(c *check, req *wire.ErasureRequest) {
 	for _, name := range req.Topics {
 		c.need(topic, name)
+	}
+}
+
+func checkErased(c *check, req *wire.ErasureRequest) {
+	for _, p := range req.Partitions {
+		c.needPartition(p.ID)
 	}
 }
 

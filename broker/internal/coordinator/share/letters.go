@@ -103,6 +103,9 @@ func (mo *mover) beginMove() {
 			if mv.source != 0 && mv.source != p.id.Topic {
 				continue
 			}
+			if t := mo.image.TopicByID(s.id.Topic); t != nil && !t.Config.Cleanup.Compacts() {
+				s.q.FinishErased()
+			}
 			letters := s.q.Letters(limit - size)
 			if len(letters) == 0 || size > 0 && size+letters[0].Size() > limit {
 				continue

@@ -45,6 +45,7 @@ type Service struct {
 	rewrites                atomic.Int64
 
 	unswept unsweptSet
+	index   partIndex
 }
 
 // New returns a service whose work begins when Changed finds some.
@@ -57,6 +58,7 @@ func New(c Config) *Service {
 
 // Changed starts the work that an image asks for. Calls must not overlap.
 func (s *Service) Changed(image *coord.Image) {
+	s.index.follow(image)
 	if hasWork(image) {
 		s.replicaLoop.start()
 		s.finishLoop.start()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -21,6 +22,8 @@ import (
 const (
 	sweepRetry   = 15 * time.Second
 	sweepTimeout = 30 * time.Minute
+	// settleTime precedes a last search. By then no queue has an erased record in its cache, from which it could write a letter.
+	settleTime = 2 * queue.MaxCacheAge
 	// abandonedAfter is how long a client may take from its first request to its last.
 	abandonedAfter = time.Hour
 )
@@ -40,6 +43,9 @@ func (s *Service) Sweep(ctx context.Context, connect func() (*client.Client, err
 			retry = time.After(sweepRetry)
 		}
 		due := s.dueSweeps(s.Node.Image())
+		if slices.ContainsFunc(due, func(h erased.Header) bool { return h.Phase == erased.Sweeping }) {
+			task.Sleep(ctx, settleTime)
+		}
 		if len(due) == 0 || s.sweepSome(ctx, connect, due) == nil {
 			continue
 		}

@@ -27,6 +27,19 @@ func (l Letter) Size() int {
 	return len(l.Bytes()) + len(l.Reason) + envelopeBytes
 }
 
+// FinishErased finishes the dead records that the log lacks although it has their offsets. Do not call it for a compacted log.
+func (q *Queue) FinishErased() {
+	for i := range q.window.records {
+		if r := &q.window.records[i]; r.kind.Dead() && r.offset >= q.logStart && q.Cache.find(r.offset) != nil {
+			if _, gone := q.locate(r, ToMove); gone {
+				q.finish(r)
+				q.changes++
+			}
+		}
+	}
+	q.sweep()
+}
+
 // Letters returns dead records, as far as the cache has them: first those without a Batch, and
 // then the others in order of offset. They fit maxBytes, unless there is only one.
 func (q *Queue) Letters(maxBytes int) []Letter {
