@@ -15,7 +15,7 @@ import (
 // An admin gives random commands to a cluster, and in most seeds to its standby, while clients
 // work. It is a script: each command runs the simulation until it has ended.
 //
-// The commands are in admin_topics.go and admin_sites.go, and the clients in admin_clients.go.
+// The commands are in admin_topics.go, admin_erasures.go and admin_sites.go, and the clients in admin_clients.go.
 // admin_ledger.go keeps what is owed to the clients, and admin_checks.go verifies that.
 type admin struct {
 	*world.World
@@ -25,9 +25,11 @@ type admin struct {
 	clients *adminClients
 	ledger  *adminLedger
 
-	plan    adminPlan
-	stores  map[*cluster]*backupStore
-	backups []*adminBackup
+	plan     adminPlan
+	stores   map[*cluster]*backupStore
+	tiers    map[*cluster]*objectStore
+	backups  []*adminBackup
+	erasures []*adminErasure
 	// sealed has the topics of the active site that the admin has sealed.
 	sealed map[string]bool
 	// disturbed has the topics on which a command may rightly have stopped the mirror.
@@ -98,6 +100,7 @@ var adminCommands = []adminCommand{
 	{"create again", 4, false, (*admin).create},
 	{"add partitions", 2, false, (*admin).addPartition},
 	{"trim", 2, false, (*admin).trim},
+	{"erase", 5, false, (*admin).erase},
 	{"alter", 2, false, (*admin).alterAny},
 	{"seal", 1, false, (*admin).toggleSeal},
 	{"hold", 1, false, (*admin).toggleHold},
@@ -133,12 +136,12 @@ func newAdmin(seed uint64, trace io.Writer, plan adminPlan) *admin {
 	c := newCluster(seed, trace)
 	a := &admin{World: c.World, active: c, plan: plan, ledger: new(adminLedger), sealed: map[string]bool{}, disturbed: map[string]bool{}}
 	c.minLevel = feature.MaxLevel
-	a.stores = map[*cluster]*backupStore{}
+	a.stores, a.tiers = map[*cluster]*backupStore{}, map[*cluster]*objectStore{}
 	if plan.standby {
 		a.standby = c.newSite()
 	}
 	for _, site := range a.sites() {
-		site.addObjectStore()
+		a.tiers[site] = site.addObjectStore()
 		site.configure = append(site.configure, func(config *broker.Config, _ *broker.Env) { config.TierCache = 1 << 20 }) // for a long run's manifest
 		site.listenForKafka()
 		a.stores[site] = &backupStore{c: site}

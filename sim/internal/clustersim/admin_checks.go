@@ -26,6 +26,7 @@ func (a *admin) finish() {
 	a.unsealAll()
 	a.pass(quietTime)
 	a.until(func() string { return cmp.Or(a.followHealth(), a.unfinishedJob(), a.pendingDelays(), a.leftovers()) })
+	a.until(a.unconfirmedErasure)
 	if a.standby != nil {
 		a.awaitCut()
 	}
@@ -200,13 +201,16 @@ func (a *admin) checkWrite(site *cluster, name string) {
 	})
 }
 
-// checkRecords verifies that a topic has no record twice, and each owed one that belongs there.
+// checkRecords verifies that a topic has no record twice and no erased one, and each owed one that belongs there.
 func (a *admin) checkRecords(records []wire.Record, l *adminLedger, belongs func(*owedRecord) bool) {
 	found := map[*owedRecord]bool{}
 	for _, record := range records {
 		r := l.find(record.Value)
 		if r != nil && found[r] {
 			a.Violate("%v is there twice", r)
+		}
+		if r != nil && r.erased {
+			a.Violate("%v is erased, but can be read", r)
 		}
 		found[r] = true
 	}

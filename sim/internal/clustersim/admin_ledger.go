@@ -3,6 +3,7 @@ package clustersim
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/wire"
@@ -12,7 +13,7 @@ import (
 // those the cluster still owes. Only a command that says so may drop one.
 type adminLedger struct{ records []*owedRecord }
 
-// An owedRecord has its number in the ledger as its value.
+// An owedRecord has its number in the ledger in its value.
 type owedRecord struct {
 	number    int
 	topic     string // to which it was sent
@@ -20,8 +21,10 @@ type owedRecord struct {
 	offset    wire.Offset   // or -1 for a record that was scheduled directly
 	ackedAt   time.Duration // or never
 
-	dropped bool            // by a command
-	trashed map[string]bool // the topics in the trash, whose purge would drop it
+	dropped  bool            // by a command
+	erased   bool            // with a receipt, so that no reader may get it
+	restored bool            // under another name, which no erasure of its topic reaches
+	trashed  map[string]bool // the topics in the trash, whose purge would drop it
 
 	due   int64 // of a time-out, in Unix milliseconds; else 0
 	taken bool  // a time-out has certainly left the delay topic
@@ -38,13 +41,13 @@ func (l *adminLedger) add(topic string, partition int32) *owedRecord {
 
 // find returns the record with a value, or nil.
 func (l *adminLedger) find(value []byte) *owedRecord {
-	if n, err := strconv.Atoi(string(value)); err == nil && n < len(l.records) {
+	if n, err := strconv.Atoi(strings.TrimSuffix(strings.TrimPrefix(string(value), "<owed "), ">")); err == nil && n < len(l.records) {
 		return l.records[n]
 	}
 	return nil
 }
 
-func (r *owedRecord) value() []byte { return strconv.AppendInt(nil, int64(r.number), 10) }
+func (r *owedRecord) value() []byte { return fmt.Appendf(nil, "<owed %d>", r.number) }
 
 func (r *owedRecord) String() string {
 	return fmt.Sprintf("record %d, which %s/%d acknowledged at %v with offset %d", r.number, r.topic, r.partition, r.ackedAt, r.offset)

@@ -9,7 +9,9 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// An adminWorker is a Kafka share consumer that rejects every seventh job and accepts the others.
+const rejectedEvery = 7
+
+// An adminWorker is a Kafka share consumer that rejects some jobs and accepts the others.
 // Unlike a shareMember it keeps no history, so it can go on when its topic is deleted or created again.
 type adminWorker struct {
 	*adminClients
@@ -123,7 +125,7 @@ func (k *adminWorker) work(resp shareResponse) (acks []shareAck) {
 
 // outcomeOf takes nil for a record that is not in the ledger.
 func (k *adminWorker) outcomeOf(r *owedRecord) ackType {
-	if r != nil && r.number%7 == 0 {
+	if r != nil && r.number%rejectedEvery == 0 {
 		r.rejected = true
 		return ackReject
 	}

@@ -85,6 +85,7 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 		return nil, nil
 	}
 	hasRecords := false
+	var quarantined []string
 	switch v := j.replica.View(); {
 	case v.Err != nil:
 		err = v.Err
@@ -93,7 +94,9 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 	case j.stage == erased.Cleaned:
 		err = w.clean(co, j)
 	default:
-		hasRecords, err = w.check(co, image, j)
+		if hasRecords, err = w.check(co, image, j); err == nil {
+			quarantined, err = w.Purger.Quarantined(j.replica.ID())
+		}
 	}
 	for _, p := range j.parts {
 		x := erased.ProgressOf(image, p)
@@ -101,7 +104,7 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 		case hasRecords:
 			ops = append(ops, x.ReopenOps(self)...)
 		case err == nil:
-			ops = append(ops, w.quarantineNotes(p, j)...)
+			ops = append(ops, w.quarantineNotes(p, quarantined)...)
 			ops = append(ops, x.ConfirmOps(party, erased.Confirmation{Stage: j.stage})...)
 		case err != errNotYet && !errors.Is(err, storage.ErrStale):
 			ops = append(ops, x.ConfirmOps(party, erased.Confirmation{Stage: j.stage - 1, Trouble: err.Error()})...)
@@ -245,12 +248,9 @@ func (w *replicaWorker) rewrite(co *task.Coro, p *repl.Partition, records wire.E
 	return err
 }
 
-// quarantineNotes names the folders in which the node keeps records that the partition has given up.
-func (w *replicaWorker) quarantineNotes(p erased.Part, j job) (ops []coord.Op) {
-	if j.stage != erased.Checked {
-		return nil
-	}
-	for _, path := range w.Purger.Quarantined(p.Partition) {
+// quarantineNotes names the places in which the node keeps bytes that a part's partition has given up.
+func (w *replicaWorker) quarantineNotes(p erased.Part, quarantined []string) (ops []coord.Op) {
+	for _, path := range quarantined {
 		subject := fmt.Sprintf("%.500s on node %d", path, w.Node.ID())
 		ops = append(ops, erased.NoteOp(p.Erasure, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject,
 			Detail: "quarantined records of " + p.Topic + ", which only an operator deletes"}))

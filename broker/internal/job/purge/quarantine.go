@@ -1,6 +1,9 @@
 package purge
 
 import (
+	"strings"
+	"io/fs"
+	"errors"
 	"fmt"
 	"path"
 	"time"
@@ -43,17 +46,21 @@ func (w *worker) listQuarantine() {
 	w.copies.Store(&copies)
 }
 
-// Quarantined returns the folders with records that a partition has given up. It waits for the disks.
-func (s *Service) Quarantined(id wire.PartitionID) (paths []string) {
+// Quarantined returns the files and folders with bytes that a partition has given up. It waits for the disks.
+func (s *Service) Quarantined(id wire.PartitionID) (paths []string, _ error) {
 	for _, w := range s.workers.Values() {
-		w.listQuarantine()
-		for _, q := range *w.copies.Load() {
-			if q.id == id {
-				paths = append(paths, q.path)
+		dir := path.Join(w.dir.Path(), "quarantine")
+		entries, err := w.dir.FS().ReadDir(dir)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		for _, e := range entries {
+			if strings.HasPrefix(e.Name, fmt.Sprintf("%d-%d-", id.Topic, id.Partition)) {
+				paths = append(paths, path.Join(dir, e.Name))
 			}
 		}
 	}
-	return paths
+	return paths, nil
 }
 
 func (w *worker) quarantineBytes() (bytes int64) {
