@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/internal/rules/delaysearch"
 	"github.com/teralog/teralog/wire"
@@ -41,7 +42,7 @@ type ErasurePlan struct {
 func (o Operator) PlanErasure(ctx context.Context, q ErasureQuery) (*ErasurePlan, error) {
 	q.Topics = slices.Compact(slices.Sorted(slices.Values(q.Topics)))
 	var resp wire.ErasureResponse
-	if err := o.askAny(ctx, &wire.ErasureRequest{Action: wire.ErasurePlan, Topics: q.Topics}, &resp); err != nil {
+	if err := o.askErasure(ctx, &wire.ErasureRequest{Action: wire.ErasurePlan, Topics: q.Topics}, &resp); err != nil {
 		return nil, err
 	}
 	p := &ErasurePlan{Found: map[string]int64{}, c: o.Client, query: q, records: map[TopicPartition][]wire.ErasedRecord{}, delays: map[DelayID]bool{}}
@@ -56,6 +57,19 @@ func (o Operator) PlanErasure(ctx context.Context, q ErasureQuery) (*ErasurePlan
 		p.searches = append(p.searches, s)
 	}
 	return p, p.search(ctx)
+}
+
+// askErasure is askAny for a request that is served from current metadata, so that a missing topic or a full table is final.
+func (c *Client) askErasure(ctx context.Context, req, resp wire.Message) error {
+	ctx, cancel := c.bounded(ctx)
+	defer cancel()
+	return c.meta.try(ctx, func(ctx context.Context, addr string) error {
+		err := c.meta.askAt(ctx, addr, req, resp)
+		if code := wire.CodeOf(err); code == wire.CodeUnknownTopic || code == wire.CodeQuota {
+			return retry.Final(err)
+		}
+		return err
+	})
 }
 
 func (p *ErasurePlan) search(ctx context.Context) error {
@@ -148,7 +162,7 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 }
 
 func (p *ErasurePlan) send(ctx context.Context, req wire.ErasureRequest) error {
-	return sendChange(ctx, p.c.askAny, &req, new(wire.ErasureResponse))
+	return sendChange(ctx, p.c.askErasure, &req, new(wire.ErasureResponse))
 }
 
 // submit sends the records that have been found. Only the last request has req.Complete.

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -80,6 +81,9 @@ func erasureDescribe(ctx context.Context, args []string, _ io.Reader, out, notes
 
 func printReceipt(ctx context.Context, f *flags, c *client.Client, id string, wait bool) error {
 	e, err := c.Operator().DescribeErasure(ctx, id)
+	if errors.Is(err, wire.CodeOutOfRange) {
+		return &exitError{Code: exitNotFound, Err: fmt.Errorf("there is no erasure %.60q; see `teralog erasure ls`", id)}
+	}
 	if err == nil && wait {
 		e, err = c.Operator().AwaitErasure(ctx, id, func(s wire.ErasureStatement) {
 			fmt.Fprintf(f.notes, "%s: %s\n", printable(s.Subject), printable(s.Detail))

@@ -42,8 +42,8 @@ type cluster struct {
 	*testing.T
 	ctx     context.Context
 	brokers []struct {
-		PID            int
-		Address, Kafka string
+		PID                     int
+		Address, Kafka, Console string
 	}
 	seeds             []string // Kafka addresses
 	bootstrap, native string   // Kafka and native addresses, joined by commas

@@ -39,7 +39,8 @@ func (a *admin) erase(site *cluster, name string) bool {
 		id := wire.PartitionID{Topic: t.ID, Partition: r.partition}
 		if position, found := site.newClient().locate(id, r); found {
 			e.records = append(e.records, r)
-			req.Partitions = append(req.Partitions, wire.ErasedPartition{ID: id, End: r.offset + 1, Records: []wire.ErasedRecord{position}})
+			_, end := site.newClient().bounds(id)
+			req.Partitions = append(req.Partitions, wire.ErasedPartition{ID: id, End: end, Records: []wire.ErasedRecord{position}})
 		}
 	}
 	if len(e.records) == 0 || !a.command(site, req) {

@@ -127,7 +127,9 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	if lag := t.Config.CompactionLag; time.Duration(w.Node.Now().Wall-newest)*time.Millisecond < lag {
 		return fmt.Errorf("older values stay for the topic's compaction.min.lag of %v", lag)
 	}
-	w.Compactor.Follow(j.replica, target)
+	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
+		return fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
+	}
 	return errNotYet
 }
 
