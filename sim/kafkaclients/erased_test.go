@@ -123,7 +123,7 @@ func TestOldClientsReadErasedLogs(t *testing.T) {
 	time.Sleep(window)
 	fetches := c.kafkaFetches() - before
 	if t.Logf("%v fetches while the clients waited", fetches); fetches > time.Since(began).Seconds()*float64(perSecond*len(clients)*len(topics)) {
-		t.Error("a client spins")
+		t.Errorf("a client spins:\n%s", c.teralog("", "client ls"))
 	}
 	for _, topic := range topics {
 		c.teralog("end\n", "produce "+topic)

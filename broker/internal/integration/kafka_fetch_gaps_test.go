@@ -2,13 +2,16 @@ package integration
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/base/kafka/protocol"
+	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/storage"
@@ -103,6 +106,28 @@ func TestFetchWaitsAtAGap(t *testing.T) {
 		c.expect(time.Since(began) >= 500*time.Millisecond, true)
 		c.store(cluster, "r")
 		c.expect(c.batchesAt(kafkaGo, 1), "r2 end=3")
+	})
+}
+
+func TestBatchWithoutItsLastRecordsIsAGap(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		c.create()
+		r := connectTo(c.T, cluster, cluster.Addrs()...)
+		p, err := r.c.NewProducer(client.ProducerOptions{Linger: time.Second})
+		r.ok(err)
+		_, err = p.ProduceAll(c.Context(), slices.Repeat([]client.Record{{Topic: "t", Pinned: true}}, 4), nil)
+		r.ok(errors.Join(err, p.Flush(c.Context())))
+		plan, err := r.c.Operator().PlanErasure(c.Context(), client.ErasureQuery{Topics: []string{"t"}, Match: func(f *client.FoundRecord) (bool, error) { return f.Offset%2 == 1, nil }})
+		r.ok(err)
+		_, err = plan.Erase(c.Context(), client.ErasureOptions{Urgent: true})
+		r.ok(err)
+		time.Sleep(time.Minute)
+		c = dialKafka(c.T, cluster, 1)
+		c.expect(c.batchesAt(kafkaGo, 1), "r0 end=4")
+		c.expect(c.batchesAt(kafkaGo, 3), "end=3")
+		c.store(cluster, "r")
+		c.expect(c.batchesAt(kafkaGo, 3), "r4 end=5")
+		c.expect(dialKafka(c.T, cluster, 1).batchesAt(kafkaGo, 3), "r4 end=5")
 	})
 }
 

@@ -1,11 +1,11 @@
 package purge
 
 import (
-	"strings"
-	"io/fs"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"

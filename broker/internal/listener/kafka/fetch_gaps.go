@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"io"
 	"slices"
 	"time"
 
@@ -55,6 +56,30 @@ func byMarker(a, b wire.AbortedTxn) int { return cmp.Compare(a.Last, b.Last) }
 // isBasicReader judges a client by its request. Those with fetch sessions know control batches.
 func isBasicReader(version int16, req *protocol.FetchRequest) bool {
 	return version <= lastBasicFetch && req.SessionEpoch == -1
+}
+
+// passedBytes returns the size of the first batch of f's result i, if that has lost all its records from the client's position on.
+// That is a gap too: kafka-go stays after the last record of a compressed batch, and would get the same batch for ever.
+func (h *fetchHandler) passedBytes(stored io.ReaderAt, off int64, f *fetcher, i int) int64 {
+	if !h.basicReader || h.header.Version < lastBasicFetch || i >= len(f.Positions) {
+		return 0
+	}
+	read := func(size int) []byte { // the conversion reports an error
+		buf := make([]byte, size)
+		n, _ := stored.ReadAt(buf, off)
+		return buf[:n]
+	}
+	position := f.Positions[i].Offset
+	b, err := wire.ParseHeader(read(wire.HeaderSize))
+	if err != nil || b.BaseOffset() >= position || b.Count() == 0 || b.Count() > int(b.LastOffsetDelta()) {
+		return 0
+	}
+	d, last := wire.Decoder{MaxRecords: wire.MaxRecordsBytes}, position
+	defer d.Release()
+	if b = read(b.Len()); b.Verify() != nil || b.Records(&d, func(r *wire.Record) error { last = r.Offset; return nil }) != nil || last >= position {
+		return 0
+	}
+	return int64(len(b))
 }
 
 // gaps holds the gaps at which a connection's client may have stayed.

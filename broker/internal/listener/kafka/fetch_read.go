@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"time"
@@ -41,9 +42,14 @@ func (h *fetchHandler) read(f *fetcher) (retryAfter time.Duration) {
 		case r.Code != wire.CodeOK:
 			r.err = r.Code
 		case r.Data != nil:
-			r.err = r.records.adopt(r.Data)
+			if stored := r.Data[h.passedBytes(bytes.NewReader(r.Data), 0, f, i):]; len(stored) > 0 {
+				r.err = r.records.adopt(stored)
+			}
 		case r.Bytes > 0:
-			r.records.file, files = files[0], files[1:]
+			file := files[0]
+			passed := h.passedBytes(file.R, file.Off, f, i)
+			file.Off, file.Len = file.Off+passed, file.Len-passed
+			r.records.file, files = file, files[1:]
 			r.err = r.records.load(h.data.Responses, h.buffers, h.out.socket.CanSendfile())
 		}
 	}
