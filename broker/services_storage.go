@@ -56,6 +56,7 @@ func (b *Broker) purgeService() (service, error) {
 // erasureService removes single records. It follows the services whose copies its receipts name.
 func (b *Broker) erasureService() (service, error) {
 	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
+	s.Reporters = append(s.Reporters, b.backups.ErasureStatements)
 	b.erasures = s
 	connect := func() (*client.Client, error) {
 		dialer := relay.Relay{Node: b.node, Peers: b.node.Net()}.OwnDialer()

@@ -92,6 +92,8 @@ type BackupRestoreOptions struct {
 	DryRun bool
 	// Scratch leaves out holds, backlog rules and protected, so that the topics can be deleted again.
 	Scratch bool
+	// WithoutErasures names erasures that the restore does not apply, so their records come back.
+	WithoutErasures []string
 }
 
 // A BackupSchedule makes the cluster take backups by itself. The zero value is none.
@@ -136,7 +138,7 @@ func (b Backups) Create(ctx context.Context, url string, o BackupOptions) (Backu
 // Restore starts a restore. Its topics cannot be used until all of them are whole.
 func (b Backups) Restore(ctx context.Context, url string, o BackupRestoreOptions) (BackupJob, error) {
 	return b.job(ctx, backupapi.Request{Action: backupapi.Restore, Job: newRequest().String(), URL: url, ID: o.ID, Topics: o.Topics,
-		Replication: o.Replication, Rate: o.Rate, Settings: o.settings(),
+		Replication: o.Replication, Rate: o.Rate, Settings: o.settings(), WithoutErasures: o.WithoutErasures,
 		SkipDamaged: o.SkipDamaged, DryRun: o.DryRun})
 }
 

@@ -237,10 +237,11 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 	skipDamaged := f.Bool("skip-damaged", false, "restore what is intact, and name each hole")
 	dryRun := f.Bool("dry-run", false, "check the cluster and read the backup, but change nothing")
 	scratch := f.Bool("scratch", false, scratchUsage)
-	var topics list
+	var topics, without list
+	f.Var(&without, "without-erasure", "do not apply the erasure with this id, so that its records come back; may be repeated")
 	f.Var(&topics, "topics", "only these topics, as NAME or NAME=NEW, separated by commas")
 	return f.runJob(ctx, args, func(b client.Backups) (job client.BackupJob, err error) {
-		o := client.BackupRestoreOptions{ID: *id, Rate: f.rate, Scratch: *scratch}
+		o := client.BackupRestoreOptions{ID: *id, Rate: f.rate, Scratch: *scratch, WithoutErasures: without}
 		o.SkipDamaged, o.DryRun = *skipDamaged, *dryRun
 		if o.Topics, err = parseRenames(topics); err != nil {
 			return job, err
@@ -258,6 +259,9 @@ and settings of some topics to any cluster. Ctrl-C ends only the wait.
 		}
 		if !f.yes && !o.DryRun {
 			action := fmt.Sprintf("restore %s from %s", describeRenames(o.Topics), printable(f.url))
+			if len(without) > 0 {
+				action += ", with the erased records of " + printable(strings.Join(without, ", "))
+			}
 			if err := confirm(ctx, in, notes, false, action, f.url, previewBackup(ctx, b, f.url, o.ID)); err != nil {
 				return job, err
 			}

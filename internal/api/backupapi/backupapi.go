@@ -50,6 +50,9 @@ type Request struct {
 	SkipDamaged bool `json:"skip_damaged,omitzero"`
 	DryRun      bool `json:"dry_run,omitzero"`
 
+	// WithoutErasures precedes the long fields, since the audit trail shortens a request.
+	WithoutErasures []string `json:"without_erasures,omitempty"`
+
 	Topics      map[string]string `json:"topics,omitempty"` // from old names to new ones
 	Replication int16             `json:"replicas,omitzero"`
 	Settings    map[string]string `json:"settings,omitempty"`

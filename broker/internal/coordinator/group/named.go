@@ -31,7 +31,7 @@ func holdsBacklog(image *coord.Image, name string, offsets map[wire.PartitionID]
 			continue
 		}
 		// An idle topic may still list a queue that is no longer strict.
-		if slices.Contains(image.TopicByID(id.Topic).BacklogGroups(), name) || SettingsOf(image, name).strict() {
+		if slices.Contains(image.TopicByID(id.Topic).BacklogGroups(), name) || SettingsOf(image, name).Strict() {
 			return true
 		}
 	}

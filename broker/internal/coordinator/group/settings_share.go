@@ -102,13 +102,14 @@ var oldDefaults = map[string]string{
 	isolationSetting: "read_uncommitted",
 }
 
-func (s Settings) strict() bool { return strings.EqualFold(s.share[orderSetting], "strict") }
+// Strict reports whether share.order is strict.
+func (s Settings) Strict() bool { return strings.EqualFold(s.share[orderSetting], "strict") }
 
 func (s Settings) defaultOf(row shareSetting) string {
-	if value, differs := strictDefaults[row.name]; differs && s.strict() {
+	if value, differs := strictDefaults[row.name]; differs && s.Strict() {
 		return value
 	}
-	if value, differs := oldDefaults[row.name]; differs && s.old && !s.strict() {
+	if value, differs := oldDefaults[row.name]; differs && s.old && !s.Strict() {
 		return value
 	}
 	return row.byDefault

@@ -21,7 +21,7 @@ type waitingKeys struct {
 }
 
 func (g *shareGroup) waitingKeys() (w waitingKeys) {
-	if !SettingsOf(g.shard.config.Image(), g.name).strict() {
+	if !SettingsOf(g.shard.config.Image(), g.name).Strict() {
 		return w
 	}
 	var letters []wire.Offset // parallel to w.longest

@@ -38,7 +38,7 @@ type duty struct {
 func (s *sampler) duty(g *group, sample []wire.GroupPartition) duty {
 	image := s.shard.config.Image()
 	settings := SettingsOf(image, g.name)
-	d, strict := duty{lastUsed: g.lastUsed}, g.isShare() && settings.strict()
+	d, strict := duty{lastUsed: g.lastUsed}, g.isShare() && settings.Strict()
 	var t *coord.Topic
 	var named bool
 	for _, p := range sample {

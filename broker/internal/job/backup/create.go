@@ -36,7 +36,8 @@ func (d *driver) create() error {
 	case slices.ContainsFunc(all, func(e repo.Entry) bool { return e.ID == d.job.ID && e.Manifest != 0 }):
 		return d.endRevived()
 	case d.job.Phase == starting:
-		return d.steps(d.claimSeries, func() error { return d.repo.Begin(d.job.ID) }, d.enter(unready))
+		begin := func() error { return d.repo.Begin(d.job.ID) }
+		return d.steps(d.claimSeries, begin, func() error { return d.recordLocation(all) }, d.enter(unready))
 	case d.job.Phase == unready:
 		return d.steps(d.checkReady, d.enter(cutting))
 	case d.checkReady() != nil:
@@ -125,8 +126,13 @@ func (d *driver) inherit(m *repo.Manifest, all []repo.Entry) error {
 			return nil
 		}
 		parent, err := d.repo.Of(e).Manifest(e.ID, e.Manifest)
+		var erasures []knownErasure
+		if err == nil {
+			erasures, err = d.s.erasuresOf(d.repo.Of(e), d.job.URL, e.ID, nil)
+		}
 		if err == nil {
 			share(parent, m, d.job.Request.SkipDamaged)
+			dropErased(m, erasures)
 			err = d.repo.DropMissing(m.Partitions())
 		}
 		if unusable(err) {

@@ -14,4 +14,8 @@
 // A restore appends the same batches, with their offsets, leader epochs and producers, to
 // topics that clients cannot use yet. The coordinators then load their logs as after a
 // failover. The transaction coordinator starts empty, so whatever was open is aborted.
+//
+// The controller stores each erasure in every location that has backups of the cluster's topics (locations.go,
+// archiver.go). A backup that began before the erasure was finished is thinned when it is restored
+// (restore_erasures.go). A later one shares no chunk with the records (erasures.go).
 package backup

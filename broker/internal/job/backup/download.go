@@ -19,12 +19,13 @@ const (
 // A download continues a restored log from its end.
 type download struct {
 	*transfer
-	rest []byte // of the chunk in buf
-	scan *scan  // of a partition whose damage is skipped
+	rest    []byte // of the chunk in buf
+	scan    *scan  // of a partition whose damage is skipped
+	thinner thinner
 }
 
 func (d *download) copy() error {
-	for _, step := range []func() error{d.rescan, d.appendChunks, d.closeLog, d.trim} {
+	for _, step := range []func() error{d.rescan, d.prepareThinning, d.appendChunks, d.closeLog, d.trim} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -155,6 +156,9 @@ func (d *download) batches(v *repl.View) (data []byte, err error) {
 	if len(d.rest) == 0 {
 		i := sort.Search(len(chunks), func(i int) bool { return chunks[i].End > v.End })
 		if d.rest, err = d.readChunk(i, v); err != nil {
+			return nil, err
+		}
+		if d.rest, err = d.thinner.thin(d.rest); err != nil {
 			return nil, err
 		}
 		d.s.downloaded.Add(chunks[i].Size)

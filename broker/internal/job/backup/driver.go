@@ -54,6 +54,7 @@ type run struct {
 	nextTurn     time.Duration
 
 	mirrorCutsDeadline time.Duration // 0 unless the last attempt to read them has failed
+	sweepDeadline      time.Duration // 0 until a restore waits for its erasures
 
 	plan     *plan // nil: not loaded
 	done     bitmap

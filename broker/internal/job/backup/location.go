@@ -31,10 +31,19 @@ func canonical(raw string) (string, error) {
 		// The value is not repeated, since it may hold a secret.
 		return "", invalid("a backup URL is s3://bucket/prefix or file:///absolute/dir, of at most %d bytes, without credentials or a query", maxURLBytes)
 	}
+	return normalize(raw), nil
+}
+
+// normalize is canonical for a URL that has been checked.
+func normalize(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return raw
+	}
 	if u.Scheme == "file" {
 		u.Host = ""
 	}
-	return u.Scheme + "://" + u.Host + strings.TrimSuffix(path.Clean("/"+u.Path), "/") + "/", nil
+	return u.Scheme + "://" + u.Host + strings.TrimSuffix(path.Clean("/"+u.Path), "/") + "/"
 }
 
 // CheckRoot returns why root cannot be the setting backup-root.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/events"
@@ -39,6 +40,11 @@ func (s *Service) Health(r *health.Report) {
 	}
 	if st.CleanFailure != "" {
 		r.Warning("backup_cleanup_failed", "unused objects of backups were not removed: "+st.CleanFailure, command)
+	}
+	for _, l := range locations(s.Node.Image(), st) {
+		if l.Trouble != "" && slices.Contains(l.Series, st.Series) {
+			r.Warning("erasure_overdue", fmt.Sprintf("erasures cannot be stored beside the backups at %s: %s", l.URL, l.Trouble), "teralog erasure ls")
+		}
 	}
 	if st.overdue(r.Now.Wall) {
 		r.Warning("backup_overdue", "no scheduled backup has succeeded for two intervals", command)

@@ -19,6 +19,9 @@ type plan struct {
 	number     int
 	partitions []*repo.Partition // volatile ones first
 	targets    map[wire.TopicID]target
+	topics     map[wire.TopicID]*repo.Topic // those with a target
+	names      map[wire.TopicID]string      // of all topics in the backup
+	erasures   *planErasures                // only in the sessions of a restore
 }
 
 // A target is the topic of this cluster that stands for one in the backup.
@@ -45,16 +48,20 @@ func loadPlan(r repo.Repo, j *job) (*plan, error) {
 			m.Items[i].Table = ownership.OriginTable
 		}
 	}
-	lineage := lineageOf(m)
+	lineage, names := lineageOf(m), map[wire.TopicID]string{}
+	for _, t := range m.Topics {
+		names[t.ID] = t.Name
+	}
 	if j.Action == backupapi.Restore {
 		unsealDelayTopics(m)
 	}
 	if err := selectTopics(m, j.Request.Topics); err != nil {
 		return nil, err
 	}
-	p := &plan{Manifest: m, number: j.Plan, lineage: lineage, targets: map[wire.TopicID]target{}}
+	p := &plan{Manifest: m, number: j.Plan, lineage: lineage, targets: map[wire.TopicID]target{}, topics: map[wire.TopicID]*repo.Topic{}, names: names}
 	var rest []*repo.Partition
 	for _, t := range m.Topics {
+		p.topics[t.ID] = t
 		if p.targets[t.ID] = targetOf(t, j); t.Volatile {
 			p.partitions = append(p.partitions, t.Partitions...)
 		} else {

@@ -61,12 +61,14 @@ func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error 
 		return invalid("a rate is 64KiB to 1TiB a second, or none")
 	case r.MaxPause != 0 && (r.MaxPause < minHold.Milliseconds() || r.MaxPause > maxHold.Milliseconds()):
 		return invalid("the longest pause is %v to %v", minHold, maxHold)
+	case len(r.WithoutErasures) > maxNamedErasures: // the audit trail must have them all
+		return invalid("a restore leaves out at most %d erasures", maxNamedErasures)
 	case r.Replication < 0 || r.Replication > coord.MaxReplicas:
 		return invalid("a topic has 1 to %d replicas", coord.MaxReplicas)
 	case schedule && (r.Every < minInterval.Milliseconds() || r.Every > maxInterval.Milliseconds() || r.Keep < 1 || r.Keep > maxKeep):
 		return invalid("a schedule has an interval of 1m to 366d, and keeps 1 to %d backups", maxKeep)
 	case !schedule && (r.Every != 0 || r.Keep != 0), r.Preview && r.Action != backupapi.List,
-		r.Action != backupapi.Restore && !r.Preview && len(r.Topics)+len(r.Settings) > 0,
+		r.Action != backupapi.Restore && !r.Preview && len(r.Topics)+len(r.Settings)+len(r.WithoutErasures) > 0,
 		(r.SkipDamaged || r.DryRun) && r.Action != backupapi.Create && r.Action != backupapi.Restore:
 		return invalid("the request has options that %s does not take", r.Action)
 	}

@@ -20,7 +20,7 @@ func (d *driver) restore() error {
 	case starting:
 		return d.startRestore()
 	case preparing:
-		return d.steps(d.clearCoordinators, d.restoreDefaults, d.createTopics, d.recordOrigins,
+		return d.steps(d.clearCoordinators, d.restoreDefaults, d.createTopics, d.recordOrigins, d.recordSource,
 			d.warnOfFewerReplicas, d.warnOfLowerMinISR, d.warnOfLowerMinRacks, d.keepOldRecords, d.enter(copying))
 	default:
 		return d.pollDownloads()
@@ -30,10 +30,10 @@ func (d *driver) restore() error {
 // startRestore changes nothing. A dry run, and a restore that skips damage, read the whole backup here.
 func (d *driver) startRestore() error {
 	if !d.job.DryRun && !d.job.Request.SkipDamaged {
-		return d.steps(d.checkTarget, d.checkTopics, d.checkObjects, d.endChecks)
+		return d.steps(d.checkTarget, d.checkTopics, d.checkObjects, d.checkErasures, d.endChecks)
 	}
 	if d.job.Partitions == 0 { // the reading has not begun
-		if err := d.steps(d.checkTarget, d.checkTopics, d.rehearseRestore); err != nil {
+		if err := d.steps(d.checkTarget, d.checkTopics, d.checkErasures, d.rehearseRestore); err != nil {
 			return err
 		}
 	}
@@ -326,6 +326,9 @@ func restoring(t *coord.Topic) bool { return t != nil && t.Config.Mirror == coor
 // pollDownloads opens the topics once a single poll finds all of them whole. An earlier
 // result does not count, since an unclean election may have followed it.
 func (d *driver) pollDownloads() error {
+	if d.sweepDeadline != 0 {
+		return d.awaitSweeps()
+	}
 	image := d.s.Node.Image()
 	d.done = nil
 	for i, p := range d.plan.partitions {
@@ -343,8 +346,9 @@ func (d *driver) pollDownloads() error {
 		d.restoreItems,
 		func() error { return d.restoreOffsets(image) },
 		func() error { return d.restoreDelays(image) },
+		d.importErasures,
 		func() error { return d.openTopics(image) },
-		d.end,
+		d.awaitSweeps,
 	)
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
@@ -61,6 +62,7 @@ type Service struct {
 	cached atomic.Pointer[state]
 
 	driver   *driver
+	archiver *archiver
 	cutter   *cutter
 	worker   *worker
 	listings *work.Queue
@@ -78,6 +80,7 @@ func New(c Config) *Service {
 	s.worker = &worker{s: s, queue: c.Work.NewDetachedQueue("backup transfers", maxTransfers, math.MaxInt32)}
 	s.worker.transfers = s.worker.queue.NewGroup()
 	s.driver, s.pins = newDriver(s), s.cutter.queue.NewTask(s.pinRetention)
+	s.archiver = newArchiver(s)
 	if s.claim = s.worker.queue.NewTask(s.claimSchedule); c.Node.RecoveredAt() > 0 {
 		s.claim.Wake()
 	}
@@ -91,6 +94,9 @@ func (s *Service) Changed(*coord.Image) {
 		s.worker.dropStale()
 		s.pins.Wake()
 		s.driver.task.Wake()
+		if s.Node.Image().TableLen(erased.HeadersTable) > 0 {
+			s.archiver.task.Wake()
+		}
 	}
 }
 

@@ -71,6 +71,7 @@ type job struct {
 	Recuts    int
 	Opening   bool // restore: it can no longer be cancelled
 	Activated bool `json:",omitzero"` // the delayed records of the copies are pending; see restoreDelays
+	Imported  bool `json:",omitzero"` // restore: the metadata has its erasures
 	Failure   string
 
 	CutWarning string `json:",omitzero"` // the part of Warning that a new cut outdates

@@ -23,6 +23,9 @@ func (d *driver) verify() error {
 	if finished, err := d.readBackup(); err != nil || !finished {
 		return err
 	}
+	if _, err := d.s.erasuresOf(d.repo, d.job.URL, d.job.ID, nil); err != nil { // a restore needs them too
+		return err
+	}
 	return d.end()
 }
 

@@ -141,7 +141,7 @@ func (x *session) poll(skip bitmap) (r report, problem error) {
 	if x.plan == nil {
 		if !x.loading {
 			x.loading = true
-			load := func() { x.loaded(loadPlan(x.repo, &x.job)) }
+			load := func() { x.loaded(x.load()) }
 			x.s.worker.queue.Submit(load, func() { x.loaded(nil, task.ErrPanic) })
 		}
 		return r, x.loadError
@@ -168,6 +168,17 @@ func (x *session) poll(skip bitmap) (r report, problem error) {
 	}
 	x.startTransfers()
 	return r, problem
+}
+
+func (x *session) load() (*plan, error) {
+	p, err := loadPlan(x.repo, &x.job)
+	if err == nil && x.job.Action == backupapi.Restore {
+		p.erasures, err = x.s.loadErasures(x.repo, &x.job, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p, nil
 }
 
 func (x *session) loaded(p *plan, err error) {

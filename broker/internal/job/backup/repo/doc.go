@@ -4,6 +4,7 @@
 //	backups/<id>/plan-<n>        a cut, with the chunks that it takes from its parent
 //	backups/<id>/manifest-<n>    the same with all chunks; the highest n counts
 //	backups/<id>/kept            exempts it from the schedule's retention
+//	erasures/<series>/<erasure>-<writer>-<through>    the positions that a restore leaves out
 //	owners/<series>/….fence      shuts out the old voters of a recovered cluster
 //	records/<id>/<topic id>-<partition>/<base>-<end>-<lineage>-<epoch>-<size>-<crc>-<partial>[-<kind>]
 //
@@ -16,6 +17,9 @@
 // A backup uses only its own chunks and those of one complete backup of its series.
 // So a chunk that no manifest names while no backup runs is never needed again, and
 // may be deleted at any later time.
+//
+// An erasure concerns the backups of its series up to the id <through>, and is deleted after the last of
+// them. Until it is finished, <through> is "open", and that object alone is replaced as the erasure grows.
 //
 // Nothing read from a repository is trusted. Keys are built from checked numbers and ids.
 package repo
