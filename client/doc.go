@@ -85,6 +85,8 @@
 //	              RackWarnings)
 //	Stored data   Trim, CompactTopic, PurgeTopic, DescribeTier, RestoreTopic
 //	              (HoldTopic, ReleaseHold, StoreKeys)
+//	Erasures      (PlanErasure, SearchTopic, ListErasures, DescribeErasure,
+//	              AwaitErasure)
 //	Replicas      ListPartitions, TransferLeader, MovePartitions,
 //	              SetMoveThrottle, ElectUnclean, SkipDamage (SetNodeThrottle)
 //	Brokers       DescribeCluster, DrainNode, UndrainNode, DecommissionNode,

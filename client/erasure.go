@@ -36,6 +36,9 @@ type ErasurePlan struct {
 	total    int64
 	records  map[TopicPartition][]wire.ErasedRecord // not yet submitted
 	delays   map[DelayID]bool                       // false once it has been handled, or if the brokers will do that
+
+	delayTopics []string
+	untaken     map[TopicPartition]wire.Offset // the last match in a delay topic, which is cancelled once it has left that
 }
 
 // PlanErasure searches some topics and their copies, and changes nothing. It needs feature level 7, and the right to read them all.
@@ -45,7 +48,8 @@ func (o Operator) PlanErasure(ctx context.Context, q ErasureQuery) (*ErasurePlan
 	if err := o.askErasure(ctx, &wire.ErasureRequest{Action: wire.ErasurePlan, Topics: q.Topics}, &resp); err != nil {
 		return nil, err
 	}
-	p := &ErasurePlan{Found: map[string]int64{}, c: o.Client, query: q, records: map[TopicPartition][]wire.ErasedRecord{}, delays: map[DelayID]bool{}}
+	p := &ErasurePlan{Found: map[string]int64{}, c: o.Client, query: q, records: map[TopicPartition][]wire.ErasedRecord{}, delays: map[DelayID]bool{},
+		delayTopics: resp.DelayTopics, untaken: map[TopicPartition]wire.Offset{}}
 	for i, topic := range slices.Concat(q.Topics, resp.Copies) {
 		s := &topicSearch{c: o.Client, topic: topic, filters: []wire.Filter{{}}, visit: p.visit}
 		if i < len(q.Topics) && q.Lookups != nil {
@@ -96,6 +100,10 @@ func (p *ErasurePlan) visit(r *FoundRecord) error {
 		return wire.Errorf(wire.CodeTooLarge, "an erasure takes at most %d records", wire.MaxErased)
 	}
 	p.Found[r.In.Topic]++
+	if r.Delay == nil && slices.Contains(p.delayTopics, r.In.Topic) {
+		p.untaken[r.In] = r.Offset
+		return nil
+	}
 	if r.Delay != nil {
 		p.delays[*r.Delay] = !r.IsCopy()
 	}
@@ -123,7 +131,7 @@ type ErasureOptions struct {
 }
 
 // maxErasureRounds bounds how often Erase searches for delayed records that it could not cancel.
-const maxErasureRounds = 20
+const maxErasureRounds = 35
 
 // Erase cancels the pending records of the plan, and has the brokers remove the others for good, with their copies, and
 // with any matches that have arrived since. It needs the right to delete from the topics. It returns the erasure's id
@@ -145,9 +153,12 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 		cancelled, err := delaysearch.CancelAll(pending, func(id DelayID) error { return p.c.CancelDelay(ctx, id) })
 		req.Cancelled += cancelled
 		if err == nil {
+			err = p.forgetTaken(ctx)
+		}
+		if err == nil {
 			err = p.search(ctx)
 		}
-		req.Complete = !slices.Contains(slices.Collect(maps.Values(p.delays)), true) && cancelled == int64(len(pending))
+		req.Complete = len(p.untaken) == 0 && !slices.Contains(slices.Collect(maps.Values(p.delays)), true) && cancelled == int64(len(pending))
 		if err == nil && (req.Complete || round == maxErasureRounds) {
 			err = p.submit(ctx, req)
 		}
@@ -155,10 +166,23 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 		case err != nil || req.Complete:
 			return req.ID, err
 		case round == maxErasureRounds:
-			return req.ID, wire.Errorf(wire.CodeConflict, "delayed records that match keep arriving, or are in an open transaction; erase again when that has ended")
+			return req.ID, wire.Errorf(wire.CodeConflict, "delayed records that match keep arriving, or are in an open transaction or a blocked delay topic; erase again when that has ended")
 		}
 		task.Sleep(ctx, time.Duration(round)*50*time.Millisecond)
 	}
+}
+
+func (p *ErasurePlan) forgetTaken(ctx context.Context) error {
+	for in, last := range p.untaken {
+		start, err := p.c.Offset(ctx, in.Topic, in.Partition, Start())
+		if err != nil {
+			return err
+		}
+		if start.Offset > last {
+			delete(p.untaken, in)
+		}
+	}
+	return nil
 }
 
 func (p *ErasurePlan) send(ctx context.Context, req wire.ErasureRequest) error {

@@ -77,7 +77,7 @@ func TestErasureLeavesEverythingElse(t *testing.T) {
 			r.fill(1, 20)
 			r.putBatch(p, numbered(20, 10), hidden("a"))
 			r.putBatch(p, hidden("b"))
-			r.wantSecret()
+			r.wantSecret() // which shows that the search decompresses
 
 			e := r.erase(4)
 			if e.Records != 4 || e.Copies != 0 || e.Reference != "ticket 7" || !strings.Contains(fmt.Sprint(e.Statements), "t/0 4 records; confirmed by nodes") {
@@ -219,6 +219,23 @@ func TestErasureRemovesDelays(t *testing.T) {
 		r.wantHolders(0)
 		time.Sleep(5 * time.Minute)
 		r.want(client.Start(), 0, 1)
+	})
+}
+
+func TestErasureWaitsForARecordInADelayTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLogRig(t, 1)
+		r.ok(r.create())
+		_, err := r.c.CreateTopic(t.Context(), client.TopicSpec{Name: "later", Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "t"}}})
+		r.ok(err)
+		record := hidden("a")
+		record.Topic, record.Headers = "later", []wire.Header{{Key: []byte("delay"), Value: []byte("3m")}}
+		r.put(record)
+		r.erase(1)
+		for range 2 {
+			r.wantHolders(0)
+			time.Sleep(3 * time.Minute)
+		}
 	})
 }
 

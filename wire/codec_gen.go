@@ -4136,6 +4136,7 @@ func (*ErasureResponse) API() API { return APIErasure }
 func (m *ErasureResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendSlice(dst, m.Erasures, (*Erasure).append)
 	dst = AppendStrings(dst, m.Copies)
+	dst = AppendStrings(dst, m.DelayTopics)
 	dst = AppendSlice(dst, m.Erased, (*ErasedPartition).append)
 	return dst
 }
@@ -4144,6 +4145,7 @@ func (m *ErasureResponse) AppendTo(dst []byte, v Version) []byte {
 func (m *ErasureResponse) Decode(r *Reader, v Version) {
 	m.Erasures = ReadSlice(r, m.Erasures, (*Erasure).least, (*Erasure).decode)
 	m.Copies = ReadStrings(r, m.Copies)
+	m.DelayTopics = ReadStrings(r, m.DelayTopics)
 	m.Erased = ReadSlice(r, m.Erased, (*ErasedPartition).least, (*ErasedPartition).decode)
 }
 

@@ -45,9 +45,10 @@ type ErasedPartition struct {
 
 // An ErasureResponse has the erasures of a listing, newest first, the topics of a plan, or the records of a check.
 type ErasureResponse struct {
-	Erasures []Erasure
-	Copies   []string
-	Erased   []ErasedPartition
+	Erasures    []Erasure
+	Copies      []string
+	DelayTopics []string // among Copies
+	Erased      []ErasedPartition
 }
 
 // An Erasure is a receipt.

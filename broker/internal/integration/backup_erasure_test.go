@@ -121,6 +121,18 @@ func TestRestoreAppliesErasure(t *testing.T) {
 	})
 }
 
+func TestErasureReachesARestoredCopy(t *testing.T) {
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		r.writeAroundPerson()
+		r.backUp()
+		r.wait(r.restoreAs("copy"))
+		r.wantText(r.finalReceipt(r.erasePerson()), "copy/0 1 records; confirmed", true)
+		r.wantNoPersonOnDisk()
+		r.want("copy", 0, 2)
+	})
+}
+
 func TestRestoredClusterKeepsErasure(t *testing.T) {
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")

@@ -113,11 +113,11 @@ func TestBatchWithoutItsLastRecordsIsAGap(t *testing.T) {
 	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
 		c.create()
 		r := connectTo(c.T, cluster, cluster.Addrs()...)
-		p, err := r.c.NewProducer(client.ProducerOptions{Linger: time.Second})
+		p, err := r.client.NewProducer(client.ProducerOptions{Linger: time.Second})
 		r.ok(err)
 		_, err = p.ProduceAll(c.Context(), slices.Repeat([]client.Record{{Topic: "t", Pinned: true}}, 4), nil)
 		r.ok(errors.Join(err, p.Flush(c.Context())))
-		plan, err := r.c.Operator().PlanErasure(c.Context(), client.ErasureQuery{Topics: []string{"t"}, Match: func(f *client.FoundRecord) (bool, error) { return f.Offset%2 == 1, nil }})
+		plan, err := r.client.Operator().PlanErasure(c.Context(), client.ErasureQuery{Topics: []string{"t"}, Match: func(f *client.FoundRecord) (bool, error) { return f.Offset%2 == 1, nil }})
 		r.ok(err)
 		_, err = plan.Erase(c.Context(), client.ErasureOptions{Urgent: true})
 		r.ok(err)

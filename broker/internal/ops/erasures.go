@@ -18,7 +18,7 @@ var erasureOps = []*Operation{
 		native: via(erasures, (*erasure.Service).Plan), actions: []any{wire.ErasurePlan}, check: on(needErasedTopics)},
 	{Name: "erasure.check", Needs: Rights{Topic: read}, Note: "handlers ask before they write a retry or a dead letter",
 		native: via(erasures, (*erasure.Service).Check), actions: []any{wire.ErasureCheck}, check: on(checkErased)},
-	{Name: "erasure.create", Needs: Rights{Topic: remove}, Note: "also `read` on the topics with copies, and `write` to cancel delayed records",
+	{Name: "erasure.create", Needs: Rights{Topic: remove}, Note: "also on a restored copy with matches; `read` on all topics with copies, and `write` to cancel delayed records",
 		Audit: "erasure.create", Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).Add), actions: []any{wire.ErasureAdd}, check: on(checkAddErasure)},
 }
@@ -48,6 +48,7 @@ func checkAddErasure(c *check, req *wire.ErasureRequest) {
 	records := 0
 	for _, p := range req.Partitions {
 		records += len(p.Records)
+		c.needPartition(p.ID) // it may be a restored copy
 	}
 	if len(req.Topics) > 0 {
 		c.audit(topic, req.Topics[0], "id=%.40s topics=%.2000s positions=%d reference=%.200q", req.ID, strings.Join(req.Topics, ","), records, req.Reference)

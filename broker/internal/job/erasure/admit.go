@@ -46,13 +46,15 @@ func (s *Service) Plan(_ *admission.Caller, req *wire.ErasureRequest, reply func
 		}
 		resp := new(wire.ErasureResponse)
 		for _, t := range s.copies(image, req.Topics) {
-			resp.Copies = append(resp.Copies, t.Name)
+			if resp.Copies = append(resp.Copies, t.Name); t.Config.DelayTarget != "" {
+				resp.DelayTopics = append(resp.DelayTopics, t.Name)
+			}
 		}
 		return resp, nil
 	})
 }
 
-// copies returns the retry, dead-letter and delay topics of some topics, and those of undeliverable delays.
+// copies returns the retry, dead-letter and delay topics of some topics, those of undeliverable delays, and copies that were restored under another name.
 func (s *Service) copies(image *coord.Image, topics []string) (all []*coord.Topic) {
 	owners := s.Owners(image)
 	for t := range image.AllTopics() {
@@ -147,7 +149,7 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 		if records += len(p.Records); records > wire.MaxErasedPerRequest || len(req.Partitions) > maxPartitions {
 			return nil, invalid("a request names at most %d records in %d partitions", wire.MaxErasedPerRequest, maxPartitions)
 		}
-		if !slices.Contains(req.Topics, t.Name) && (!slices.Contains(copies, t) || !strings.HasSuffix(t.Name, coord.InvalidDelaysSuffix)) {
+		if !slices.Contains(req.Topics, t.Name) && (!slices.Contains(copies, t) || checkTopics(image, []string{t.Name}) != nil) {
 			return nil, invalid("%s is not among the topics of the erasure", t.Name)
 		}
 		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name}
