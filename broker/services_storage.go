@@ -96,7 +96,7 @@ func (b *Broker) tierService() (service, error) {
 	b.tier = tier.New(tier.Config{
 		Store: store, Keys: b.keys, Cluster: b.node.Cluster(), Work: b.work, Now: b.env.Now, NewID: b.env.NewID,
 		Image: b.node.Image, Replica: b.node.Set().Replica, Watch: b.node.Set().Watch(), Submit: b.node.Submit, Barrier: b.node.Barrier, Report: b.reportTier,
-		RecoveredAt: b.node.RecoveredAt(), PurgeDue: b.purger.Due, PurgeInterval: b.config.purgeInterval(),
+		RecoveredAt: b.node.RecoveredAt(), PurgeDue: b.purger.Due, PurgeCharge: b.purger.Charge, PurgeInterval: b.config.purgeInterval(),
 		IsController: func() bool { return b.node.Coord().Controller() == b.config.Node },
 		CacheBytes:   cmp.Or(b.config.TierCache, defaultTierCache), Uploads: cmp.Or(b.config.TierUploads, defaultTierUploads),
 	})

@@ -170,6 +170,9 @@ type VersionSweep struct {
 	refusal error // the first of this pass
 }
 
+// Paused reports whether the last call has stopped before the last key because of its refusals.
+func (s *VersionSweep) Paused() bool { return s.Refusals == maxRefusals }
+
 func (s *s3Store) DeleteVersions(ctx context.Context, prefix string, sweep *VersionSweep, dead func(key string) bool) error {
 	if s.deleted.Load() && !s.versioned.Load() {
 		return nil // listings cost money

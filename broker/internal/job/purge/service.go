@@ -179,10 +179,15 @@ func (s *Service) Round() time.Duration {
 
 // Throttle counts other rewrites in a directory against the rate, and waits as long as that takes.
 func (s *Service) Throttle(co *task.Coro, dir *storage.Dir, bytes int64) {
+	co.Sleep(s.Charge(dir, bytes))
+}
+
+// Charge is Throttle for a caller that does the waiting itself.
+func (s *Service) Charge(dir *storage.Dir, bytes int64) time.Duration {
 	w := s.workers.Get(dir)
 	w.setRate()
 	w.throttle.Take(s.Now(), bytes)
-	co.Sleep(w.throttle.Wait(s.Now()))
+	return w.throttle.Wait(s.Now())
 }
 
 // Due returns the offset below which a partition's records are to be removed by now.

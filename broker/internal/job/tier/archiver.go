@@ -25,6 +25,7 @@ type archiver struct {
 	restores int64 // see coord.Image.Imported
 	task     *work.Task
 	p        *repl.Partition
+	began    time.Duration
 
 	checked      bool   // the store is known not to be ahead of the metadata
 	head         head   // the last one written
@@ -33,6 +34,7 @@ type archiver struct {
 	unflushed    heldCommit
 	sweeping     sweepState
 	purging      purgeState
+	erasing      *erasurePass // nil if no erasure awaits the store
 	indexing     indexState
 	backoff      time.Duration
 	notBefore    time.Duration // after a failure
@@ -59,7 +61,7 @@ var (
 )
 
 func newArchiver(t *Tier, id wire.PartitionID, epoch wire.Epoch, restores int64) *archiver {
-	a := &archiver{Tier: t, id: id, epoch: epoch, restores: restores, sweeping: sweepState{due: true, full: true}}
+	a := &archiver{Tier: t, id: id, epoch: epoch, restores: restores, began: t.Now().Mono, sweeping: sweepState{due: true, full: true}}
 	a.task = t.uploads.NewTask(a.run)
 	a.task.Wake()
 	return a
@@ -151,6 +153,7 @@ func (a *archiver) pause(err error) {
 			a.failure.Store(&err)
 			a.failing.Store(true)
 			a.fail(a.id, err)
+			a.reportErasureTrouble(err)
 		}
 	}
 	if !a.resting {
@@ -200,6 +203,9 @@ func (a *archiver) step() (edit, error) {
 	}
 	if a.unflushed.edit != nil {
 		return a.unflushed.release(v), nil
+	}
+	if next := a.erase(image, ptr, now); next != nil {
+		return next, nil
 	}
 	if next := a.purgeTrimmed(v, ptr, now); next != nil {
 		return next, nil

@@ -61,6 +61,7 @@ type cacheKey struct {
 type entry[V any] struct {
 	cache *cache[V]
 	key   cacheKey
+	base  wire.Offset // of a loaded ref
 	size  int64
 
 	loading, prefetched bool
@@ -147,7 +148,7 @@ func (c *cache[V]) get(id wire.PartitionID, r ref, prefetch bool, load func() (V
 		}
 		return none, e
 	}
-	e := &entry[V]{cache: c, key: key, size: r.size + entryBytes, loading: true, prefetched: prefetch, asked: now, created: now}
+	e := &entry[V]{cache: c, key: key, base: r.base, size: r.size + entryBytes, loading: true, prefetched: prefetch, asked: now, created: now}
 	e.load = func() {
 		v, err := load()
 		c.judge(id, r, err, func(err error) { e.finish(v, err) })
@@ -263,6 +264,23 @@ func (c *cache[V]) demote(id wire.PartitionID, r ref) {
 	if at := c.entries[cacheKey{id, r.key, r.pos, r.end, r.kind}]; at != nil {
 		c.order.MoveToFront(at)
 	}
+}
+
+// evict removes the selected entries of a partition. It reports false if it had to leave one that is loading.
+func (c *cache[V]) evict(id wire.PartitionID, selected func(base, end wire.Offset) bool) (all bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	all = true
+	for key, at := range c.entries {
+		switch e := at.Value.(*entry[V]); {
+		case key.id != id || !selected(e.base, key.end):
+		case e.loading:
+			all = false
+		default:
+			c.remove(at)
+		}
+	}
+	return all
 }
 
 func (e *entry[V]) finish(v V, err error) {

@@ -13,6 +13,8 @@
 // With a key file each name ends in the id of its key; see package objstore. A ref holds the
 // whole name, so from the pointer down no encrypted object can be replaced by a plain one.
 //
+// A .log that replaces one of another cluster has "--" and that one's source after <random>.
+//
 // A source is <cluster id>-<topic id>. The metadata holds each partition's pointer
 // to its manifest, and only a compare-and-set under the leader's epoch moves it.
 // Reads follow the pointer and never list the store.

@@ -25,6 +25,10 @@ func (t *Tier) headPrefix(name string, id wire.PartitionID) string {
 	return fmt.Sprintf("%s%s/%d/", topicPrefix(name), t.source(id.Topic), id.Partition)
 }
 
+func (t *Tier) quarantinePrefix(name string, id wire.PartitionID) string {
+	return fmt.Sprintf("quarantine/%s/%s/%d/", name, t.source(id.Topic), id.Partition)
+}
+
 // fence guards a partition's objects against the old voters of a recovered cluster, and
 // against the deletion of an earlier topic whose id a restore has used again.
 func (t *Tier) fence(name string, id wire.PartitionID, restores int64) objstore.Fence {
@@ -41,6 +45,26 @@ type objectName struct {
 func (t *Tier) newKey(id wire.PartitionID, n objectName, suffix string) string {
 	random := t.NewID()
 	return t.encrypted(fmt.Sprintf("%s%020d-%d-%d-%x%s", t.dataPrefix(id), n.base, n.generation, n.epoch, random[:8], suffix))
+}
+
+// successorKey is newKey for a data object that replaces another. It keeps that one's origin.
+func (t *Tier) successorKey(id wire.PartitionID, old ref, n objectName) string {
+	if origin := t.origin(id, old); origin != "" {
+		return t.newKey(id, n, originMark+origin+".log")
+	}
+	return t.newKey(id, n, ".log")
+}
+
+const originMark = "--"
+
+// origin returns the other cluster's source that has an object's records, or "".
+func (t *Tier) origin(id wire.PartitionID, object ref) string {
+	if !strings.HasPrefix(object.key, t.dataPrefix(id)) {
+		return strings.Split(object.key, "/")[1]
+	}
+	name, _, _ := strings.Cut(path.Base(object.key), ".")
+	_, origin, _ := strings.Cut(name, originMark)
+	return origin
 }
 
 // encrypted returns the name for a new object.

@@ -2,11 +2,11 @@ package tier
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -145,47 +145,65 @@ func (c *referenceCheck) deleteUnusedVersions(prefix string, generation int64, s
 		used, failure = c.refersTo(key)
 		return !used && failure == nil
 	})
-	return errors.Join(err, failure)
+	return cmp.Or(failure, err) // ErrRetained must not hide that some versions were passed over
 }
 
 // rewriteOldest replaces the oldest object by one without its trimmed records.
 func (a *archiver) rewriteOldest(ptr pointer) (edit, error) {
+	old, err := (&referenceCheck{Tier: a.Tier, root: ptr.manifest}).find(ptr.oldest.base, "")
+	if err != nil {
+		return nil, err
+	}
+	if !a.owns(old) {
+		return nil, fmt.Errorf("%s belongs to the cluster from which the topic was restored, and is never changed", old.key)
+	}
+	return a.rewriteObject(ptr, old, ptr.start, nil)
+}
+
+// rewriteObject replaces an object of ptr by one without the records below start and the erased ones.
+func (a *archiver) rewriteObject(ptr pointer, old ref, start wire.Offset, erased wire.ErasedRecords) (edit, error) {
 	root, err := a.getManifest(ptr.manifest)
 	if err != nil {
 		return nil, err
 	}
+	holding := func(n *node) *ref {
+		return &n.children[slices.IndexFunc(n.children, func(r ref) bool { return r.end >= old.end })]
+	}
 	next, parent := ptr, root
 	next.generation++
-	if root.children[0].kind == kindList {
-		if parent, err = a.getNode(root.children[0]); err != nil {
+	if holding(root).kind == kindList {
+		if parent, err = a.getNode(*holding(root)); err != nil {
 			return nil, err
 		}
 	}
-	if next.oldest, err = a.putTrimmed(parent.children[0], ptr.start, next.generation); err != nil {
+	object, err := a.putThinned(old, start, erased, next.generation)
+	if err != nil {
 		return nil, err
 	}
-	if parent.children[0] = next.oldest; parent != root {
-		if root.children[0], err = a.putPage(parent.children, next.generation); err != nil {
+	if *holding(parent) = object; parent != root {
+		if *holding(root), err = a.putPage(parent.children, next.generation); err != nil {
 			return nil, err
 		}
+	}
+	if old.end == ptr.oldest.end {
+		next.oldest = object
 	}
 	if next.manifest, err = a.putManifest(root, next.generation); err != nil {
 		return nil, err
 	}
-	a.reindex(a.id, next.oldest)
+	a.reindex(a.id, object)
 	return replacePointer(ptr, next), nil
 }
 
-func (a *archiver) putTrimmed(old ref, start wire.Offset, generation int64) (ref, error) {
-	if !strings.HasPrefix(old.key, a.dataPrefix(a.id)) {
-		return ref{}, fmt.Errorf("%s belongs to the cluster from which the topic was restored, and is never changed", old.key)
-	}
+func (a *archiver) putThinned(old ref, start wire.Offset, erased wire.ErasedRecords, generation int64) (ref, error) {
 	index, err := a.getNode(old)
 	if err != nil {
 		return ref{}, err
 	}
 	index.children = slices.DeleteFunc(index.children, func(block ref) bool { return block.end <= start })
-	o := &trimmedObject{tier: a.Tier, index: index, start: start, key: a.newKey(a.id, objectName{start, generation, a.epoch}, ".log")}
+	name, _ := parseKey(old.key)
+	key := a.successorKey(a.id, old, objectName{max(name.base, start), generation, a.epoch})
+	o := &thinnedObject{archiver: a, index: index, start: start, erased: erased, key: key}
 	if err := a.Store.Put(a.ctx, o.key, &chunkReader{next: o.next}); err != nil {
 		return ref{}, err
 	}
@@ -194,19 +212,20 @@ func (a *archiver) putTrimmed(old ref, start wire.Offset, generation int64) (ref
 	return o.ref, err
 }
 
-// A trimmedObject streams the blocks of an index from start on, and then the index.
-type trimmedObject struct {
-	tier  *Tier
-	index *node
-	start wire.Offset
-	key   string
+// A thinnedObject streams the blocks of an index without some records, and then the index.
+type thinnedObject struct {
+	archiver *archiver
+	index    *node
+	start    wire.Offset
+	erased   wire.ErasedRecords
+	key      string
 
 	copied int // blocks
 	size   int64
 	ref    ref // set with the index
 }
 
-func (o *trimmedObject) next() (data []byte, err error) {
+func (o *thinnedObject) next() (data []byte, err error) {
 	switch {
 	case o.ref.key != "":
 		return nil, io.EOF
@@ -215,20 +234,43 @@ func (o *trimmedObject) next() (data []byte, err error) {
 		return data, nil
 	}
 	block := &o.index.children[o.copied]
-	if data, err = o.tier.get(*block); err == nil && !bytes.Equal(data, lostBlock(block.base, block.end)) {
-		data, err = trimBlock(block, data, o.start)
-	}
+	data, err = o.thin(block)
 	block.key, block.pos, block.size = o.key, o.size, int64(len(data))
 	o.copied, o.size = o.copied+1, o.size+block.size
 	return data, err
 }
 
-// trimBlock verifies a block's batches, drops the records below start, and updates r.
-func trimBlock(r *ref, data []byte, start wire.Offset) (kept []byte, _ error) {
+// thin returns the new bytes of a block, and updates its summary.
+func (o *thinnedObject) thin(block *ref) ([]byte, error) {
+	a := o.archiver
+	data, err := a.get(*block)
+	same := a.owns(*block) && block.base >= o.start && len(o.erased.Within(block.base, block.end)) == 0 // even if it is damaged
+	if err != nil || same || bytes.Equal(data, lostBlock(block.base, block.end)) {
+		return data, err
+	}
+	if data, _, err = thinBlock(block, data, o.start, o.erased); err != nil || a.owns(*block) {
+		return data, err
+	}
+	for b := range wire.Batches(data) { // as getBlock does
+		b.SetTopic(a.id.Topic)
+		b.Stamp(b.BaseOffset(), 0, b.AppendTime(), b.AppendTimeType())
+	}
+	return data, nil
+}
+
+// thinBlock verifies a block's batches, drops the records below start and the erased ones, and updates r.
+// found reports whether it had any of the erased ones.
+func thinBlock(r *ref, data []byte, start wire.Offset, erased wire.ErasedRecords) (kept []byte, found bool, _ error) {
 	r.bytes = 0
 	for b, err := range wire.Batches(data) {
 		if err == nil {
 			err = b.Verify()
+		}
+		if err == nil {
+			var thinned []byte
+			if thinned, _, err = b.AppendErased(nil, erased); len(thinned) > 0 {
+				b, found = thinned, true
+			}
 		}
 		if at := len(kept); err == nil && b.NextOffset() > start {
 			if kept, err = b.AppendTrimmed(kept, start); err == nil {
@@ -236,8 +278,8 @@ func trimBlock(r *ref, data []byte, start wire.Offset) (kept []byte, _ error) {
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", r.key, err)
+			return nil, false, fmt.Errorf("%s: %w", r.key, err)
 		}
 	}
-	return kept, nil
+	return kept, found, nil
 }

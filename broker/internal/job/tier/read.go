@@ -168,10 +168,31 @@ func (t *Tier) judge(id wire.PartitionID, r ref, err error, done func(error)) {
 			done(unavailable)
 			return
 		}
-		t.fail(id, err)
-		t.monitor.noteRead(id, r, true)
-		done(&storage.CorruptRange{From: r.base, To: r.end})
+		check := func() {
+			if errors.Is(err, objstore.ErrMissing) && t.replaced(id, r) {
+				done(unavailable)
+				return
+			}
+			t.fail(id, err)
+			t.monitor.noteRead(id, r, true)
+			done(&storage.CorruptRange{From: r.base, To: r.end})
+		}
+		if !t.blocks.queue.Submit(check, func() { done(errPanic) }) {
+			done(errBusy)
+		}
 	})
+}
+
+// replaced reports whether r may have left the tree. The pointer alone does not show
+// that an erasure has rewritten an object in the middle, so this reads the store.
+func (t *Tier) replaced(id wire.PartitionID, r ref) bool {
+	ptr, _ := lookup(t.Image(), id)
+	used, err := (&referenceCheck{Tier: t, root: ptr.manifest}).refersTo(r.key)
+	if unreadable(err) {
+		current, _ := lookup(t.Image(), id)
+		return current.manifest != ptr.manifest
+	}
+	return !used
 }
 
 // storeError returns the retriable error that a reader gets for a failed download.

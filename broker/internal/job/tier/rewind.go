@@ -198,8 +198,7 @@ func (r *rewind) save(object ref) error {
 	}
 	blocks := slices.DeleteFunc(index.children, func(block ref) bool { return block.end <= from })
 	name, _ := parseKey(object.key)
-	key := fmt.Sprintf("quarantine/%s/%s/%d/%d/%020d.log",
-		r.ptr.topic, w.source(w.id.Topic), w.id.Partition, name.generation, from)
+	key := fmt.Sprintf("%s%d/%020d.log", w.quarantinePrefix(r.ptr.topic, w.id), name.generation, from)
 	return w.Store.Put(w.ctx, w.encrypted(key), &chunkReader{next: func() (data []byte, _ error) {
 		if len(blocks) == 0 {
 			return nil, io.EOF
@@ -239,7 +238,7 @@ func (r *rewind) shorten(old ref) (object ref, _ error) {
 	}
 	index.children = slices.DeleteFunc(index.children, func(block ref) bool { return block.base >= r.fork })
 	name, _ := parseKey(old.key)
-	key := w.newKey(w.id, objectName{name.base, r.ptr.generation, anyEpoch}, ".log")
+	key := w.successorKey(w.id, old, objectName{name.base, r.ptr.generation, anyEpoch})
 	rest, size := index.children, int64(0)
 	err = w.Store.Put(w.ctx, key, &chunkReader{next: func() (data []byte, err error) {
 		switch {

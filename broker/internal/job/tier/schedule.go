@@ -1,7 +1,6 @@
 package tier
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -36,10 +35,7 @@ func (d *dispatcher) run() {
 	defer t.mu.Unlock()
 	if now != d.seen || released {
 		d.seen = now
-		byID := func(a, b wire.PartitionID) int {
-			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-		}
-		for _, id := range slices.SortedFunc(maps.Keys(t.archivers), byID) {
+		for _, id := range slices.SortedFunc(maps.Keys(t.archivers), comparePartitions) {
 			t.archivers[id].task.Wake()
 		}
 	}
@@ -65,7 +61,7 @@ func (a *archiver) maybeRest(v *repl.View, c *coord.TopicConfig, ptr pointer, no
 	rotating := objstore.KeyOf(a.headKey) != a.Keys.Current()
 	sweepWaits := a.sweepWaits(ptr, now)
 	scanning := a.sweeping.due && !sweepWaits || a.indexingDue(ptr)
-	if unsettled || rotating || a.retaining || scanning || a.purging.failure.Load() != nil {
+	if unsettled || rotating || a.retaining || scanning || a.erasing != nil || a.purging.failure.Load() != nil {
 		return
 	}
 	next := v.Log.NextAge(now, c.LocalRetentionAge, c.RetentionAge)

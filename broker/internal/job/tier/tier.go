@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/internal/rules/keyindex"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -54,6 +55,8 @@ type Config struct {
 
 	// PurgeDue returns the offset below which trimmed records must leave the store now.
 	PurgeDue func(wire.PartitionID) wire.Offset
+	// PurgeCharge counts bytes against the rate of a directory's purges, and returns how long to wait.
+	PurgeCharge func(dir *storage.Dir, bytes int64) time.Duration
 	// PurgeInterval separates the deletions of old object versions; 0: only for PurgeDue.
 	PurgeInterval time.Duration
 
@@ -91,6 +94,7 @@ type Tier struct {
 	scans          scanLine
 	janitor        janitor
 	monitor        monitor
+	erasures       erasureWatch
 	seen           *coord.Image // by Changed
 
 	mu        sync.Mutex
@@ -121,6 +125,7 @@ func New(c Config) *Tier {
 	t.blocks.sizeOf = func(k *block) int64 { return bufferSize(int64(len(k.buf.B))) }
 	t.janitor.start(t)
 	t.monitor.start(t)
+	t.erasures.start(t)
 	return t
 }
 
@@ -143,6 +148,7 @@ func (t *Tier) Changed(self wire.NodeID, image *coord.Image) {
 	if awaitsCatchUp(image) {
 		t.janitor.task.Wake()
 	}
+	t.erasures.follow(t.seen, image)
 	t.seen = image
 }
 
