@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
 )
@@ -28,7 +29,7 @@ func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
 	}
 	for p := range erased.Open(image, "") {
 		switch x := erased.ProgressOf(image, p); {
-		case x.State == nil && !image.Deleted(p.Partition.Topic): // its files are gone
+		case x.State == nil && !image.Deleted(p.Partition.Topic) && !tier.HasObjects(image, p.Partition.Topic): // its files and objects are gone
 			if !add(erased.FinishOps(image, p, nil)...) {
 				return ops, true
 			}
