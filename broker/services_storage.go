@@ -13,8 +13,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
-	"github.com/teralog/teralog/broker/internal/listener/relay"
-	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/broker/internal/listener/sweeper"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -58,11 +57,7 @@ func (b *Broker) erasureService() (service, error) {
 	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
 	s.Reporters = append(s.Reporters, b.backups.ErasureStatements)
 	b.erasures = s
-	connect := func() (*client.Client, error) {
-		dialer := relay.Relay{Node: b.node, Peers: b.node.Net()}.OwnDialer()
-		return client.New(client.Options{Servers: []string{relay.Addr(b.node.ID())}, Dialer: dialer, Name: "erasure"})
-	}
-	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: func(ctx context.Context) { s.Sweep(ctx, connect) }}, nil
+	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: func(ctx context.Context) { sweeper.Run(ctx, s) }}, nil
 }
 
 // indexService builds the key indexes of the local replicas.

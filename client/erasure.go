@@ -139,6 +139,9 @@ const maxErasureRounds = 35
 func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _ error) {
 	req := wire.ErasureRequest{Action: wire.ErasureAdd, Topics: p.query.Topics, Reference: o.Reference, Urgent: o.Urgent, Unreadable: o.Unreadable,
 		ID: time.Now().UTC().Format("20060102-150405-") + strings.ToLower(rand.Text()[:6])}
+	if err := p.checkOrigins(); err != nil {
+		return "", err
+	}
 	if err := p.send(ctx, req); err != nil { // which checks the rights before anything is cancelled
 		return "", err
 	}
@@ -172,6 +175,18 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 	}
 }
 
+// checkOrigins refuses copies whose original the brokers could not be told of.
+func (p *ErasurePlan) checkOrigins() error {
+	for origin := range p.records {
+		if !slices.ContainsFunc(p.searches, func(s *topicSearch) bool {
+			return s.topic == origin.Topic && uint32(origin.Partition) < uint32(len(s.ends))
+		}) {
+			return wire.Errorf(wire.CodeConflict, "a retry or dead letter that matches comes from partition %d, which %s no longer has; discard it first", origin.Partition, origin.Topic)
+		}
+	}
+	return nil
+}
+
 func (p *ErasurePlan) forgetTaken(ctx context.Context) error {
 	for in, last := range p.untaken {
 		start, err := p.c.Offset(ctx, in.Topic, in.Partition, Start())
@@ -192,6 +207,9 @@ func (p *ErasurePlan) send(ctx context.Context, req wire.ErasureRequest) error {
 // submit sends the records that have been found. Only the last request has req.Complete.
 func (p *ErasurePlan) submit(ctx context.Context, req wire.ErasureRequest) error {
 	const maxPartitions = 1000
+	if err := p.checkOrigins(); err != nil {
+		return err
+	}
 	part, count := req, 0
 	part.Complete = false
 	for _, s := range p.searches {
@@ -229,10 +247,10 @@ func (o Operator) ListErasures(ctx context.Context) ([]wire.Erasure, error) {
 func (o Operator) DescribeErasure(ctx context.Context, id string) (wire.Erasure, error) {
 	var resp wire.ErasureResponse
 	if err := o.askAny(ctx, &wire.ErasureRequest{Action: wire.ErasureList, ID: id}, &resp); err != nil {
-		return wire.Erasure{}, err
+		return wire.Erasure{State: wire.ErasureUnconfirmed}, err
 	}
 	if id == "" || len(resp.Erasures) != 1 {
-		return wire.Erasure{}, wire.Errorf(wire.CodeOutOfRange, "there is no erasure %.60q", id)
+		return wire.Erasure{State: wire.ErasureUnconfirmed}, wire.Errorf(wire.CodeOutOfRange, "there is no erasure %.60q", id)
 	}
 	return resp.Erasures[0], nil
 }

@@ -16,6 +16,9 @@ type FoundRecord struct {
 	In     TopicPartition    // where it is stored, or to be delivered
 	Stored wire.ErasedRecord // its place there, unless it is pending
 	Delay  *DelayID          // if it is pending
+
+	// Arrived is when a copy first came there, or will come, in milliseconds since the Unix epoch.
+	Arrived int64
 }
 
 // IsCopy reports whether r is a retry or a dead letter.
@@ -74,7 +77,7 @@ func (s *topicSearch) run(ctx context.Context) error {
 
 func (s *topicSearch) visitDelay(m *wire.DelayMatch) error {
 	in := TopicPartition{s.topic, m.ID.Target.Partition}
-	r := &FoundRecord{Message: Message{Topic: in.Topic, Partition: in.Partition, Record: m.Record(), LeaderEpoch: wire.NoEpoch}, In: in, Delay: &m.ID}
+	r := &FoundRecord{Message: Message{Topic: in.Topic, Partition: in.Partition, Record: m.Record(), LeaderEpoch: wire.NoEpoch}, In: in, Delay: &m.ID, Arrived: m.ID.Due}
 	return s.visit(r.unwrap())
 }
 
@@ -102,6 +105,7 @@ func (s *topicSearch) scan(ctx context.Context, filter wire.Filter, ends []wire.
 		for i := 0; i < len(records) && err == nil; i++ {
 			m := &records[i]
 			r = FoundRecord{Message: *m, In: TopicPartition{m.Topic, m.Partition}, Stored: wire.ErasedRecord{Offset: m.Offset, AppendTime: m.AppendTime, Time: m.Time}}
+			_, r.Arrived = handlertopic.First(&m.Record, m.AppendTime)
 			err = s.visit(r.unwrap())
 		}
 	}

@@ -12,7 +12,7 @@ import (
 func erasures(s *Services) *erasure.Service { return s.Erasures }
 
 var erasureOps = []*Operation{
-	{Name: "erasure.list", Needs: Rights{Topic: describe}, Note: "on each topic of an erasure; others are left out", Level: feature.Erasures, subject: "an erasure",
+	{Name: "erasure.list", Needs: Rights{Topic: describe}, Note: "on each topic of an erasure; others are left out. The names of backups need `describe` on the cluster", Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).List), actions: []any{wire.ErasureList}, check: on(checkListErasures)},
 	{Name: "erasure.plan", Needs: Rights{Topic: read}, Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).Plan), actions: []any{wire.ErasurePlan}, check: on(needErasedTopics)},
@@ -28,6 +28,16 @@ func checkListErasures(c *check, _ *wire.ErasureRequest) {
 		r.Erasures = without(r.Erasures, func(e wire.Erasure) bool {
 			return slices.ContainsFunc(e.Topics, func(name string) bool { return c.hides(topic, name) })
 		})
+		if !c.hides(cluster, "") {
+			return
+		}
+		for _, e := range r.Erasures {
+			for i, s := range e.Statements {
+				if strings.HasPrefix(s.Subject, "backup ") || strings.HasPrefix(s.Subject, "backups at ") || strings.HasPrefix(s.Subject, "restore from ") {
+					e.Statements[i].Subject, e.Statements[i].Detail = "backups", "the details need the right to describe the cluster"
+				}
+			}
+		}
 	})
 }
 

@@ -140,7 +140,7 @@ func (a *admin) searchSite(site *cluster, e *adminErasure, named []string) {
 		disksearch.Walk(disk, func(name string, content []byte) {
 			isNamed := strings.HasPrefix(name, "/backups/") || slices.ContainsFunc(named, func(subject string) bool {
 				place, _, isQuarantine := strings.Cut(subject, " on node ")
-				return isQuarantine && strings.Contains(name, place)
+				return isQuarantine && strings.Contains(name, place) || strings.Contains(subject, "quarantine/") && strings.HasPrefix(name, tierDir+"/quarantine/")
 			})
 			for _, r := range e.records {
 				if !isNamed && !r.restored && bytes.Contains(content, r.value()) {

@@ -21,7 +21,7 @@ import (
 
 const (
 	// sweepWait bounds how long a restore waits for that, since it can no longer be cancelled.
-	sweepWait        = 2 * time.Minute
+	sweepWait        = time.Minute
 	maxNamedErasures = 100
 )
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/security/audit"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
@@ -45,7 +46,10 @@ func (s *Service) Plan(_ *admission.Caller, req *wire.ErasureRequest, reply func
 			return nil, err
 		}
 		resp := new(wire.ErasureResponse)
-		for _, t := range s.copies(image, req.Topics) {
+		for _, t := range s.Copies(image, req.Topics) {
+			if t.Trashed() { // the receipt names it
+				continue
+			}
 			if resp.Copies = append(resp.Copies, t.Name); t.Config.DelayTarget != "" {
 				resp.DelayTopics = append(resp.DelayTopics, t.Name)
 			}
@@ -54,12 +58,13 @@ func (s *Service) Plan(_ *admission.Caller, req *wire.ErasureRequest, reply func
 	})
 }
 
-// copies returns the retry, dead-letter and delay topics of some topics, those of undeliverable delays, and copies that were restored under another name.
-func (s *Service) copies(image *coord.Image, topics []string) (all []*coord.Topic) {
+// Copies returns the retry, dead-letter and delay topics of some topics, those of undeliverable delays, and copies that were restored under another name.
+// Some may be in the trash.
+func (s *Service) Copies(image *coord.Image, topics []string) (all []*coord.Topic) {
 	owners := s.Owners(image)
 	for t := range image.AllTopics() {
 		named := func(origin string) bool { return slices.Contains(topics, origin) || origin == wire.Wildcard } // which stands for unknown ones
-		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(owners.Origins(t.Name), named) && !t.Trashed() {
+		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(owners.Origins(t.Name), named) {
 			all = append(all, t)
 		}
 	}
@@ -140,7 +145,7 @@ func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureReques
 }
 
 func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts []erased.Part, _ error) {
-	copies, records := s.copies(image, req.Topics), 0
+	copies, records := s.Copies(image, req.Topics), 0
 	for _, p := range req.Partitions {
 		t, err := image.Resolve(p.ID)
 		if err != nil {
@@ -152,11 +157,11 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 		if !slices.Contains(req.Topics, t.Name) && (!slices.Contains(copies, t) || checkTopics(image, []string{t.Name}) != nil) {
 			return nil, invalid("%s is not among the topics of the erasure", t.Name)
 		}
-		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name}
-		if t.Config.Cleanup.Compacts() { // a follower may have values that the search has not seen
+		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name, PurgeTo: purge.Trimmed(image, p.ID)} // the search has not seen those
+		if t.Config.Cleanup.Compacts() {                                                                          // a follower may have values that the search has not seen
 			like.CompactTo = max(p.End, 0)
 		}
-		if len(p.Records) > 0 || like.CompactTo > 0 {
+		if len(p.Records) > 0 || like.CompactTo > 0 || like.PurgeTo > 0 {
 			parts = append(parts, erased.NewParts(like, wire.SortErased(p.Records))...)
 		}
 	}

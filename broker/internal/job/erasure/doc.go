@@ -4,7 +4,7 @@
 // Every broker rewrites the segments of its own replicas and confirms that (replica.go), also after it has been
 // down. Rewrites begin in the rounds of package purge, so that erasures share them. The controller finishes what
 // all have confirmed (finish.go), and searches for retries and dead letters of the records until it finds none
-// (sweep.go). Handlers write no more of those (check.go). A receipt is computed from the metadata alone (receipt.go).
+// (package sweeper). Handlers write no more of those (check.go). A receipt is computed from the metadata alone (receipt.go).
 //
 // Nothing runs while no erasure is under way.
 package erasure

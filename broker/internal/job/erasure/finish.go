@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/wire"
 )
 
 // finishParts closes the parts that all parties have checked, on the controller.
@@ -19,6 +20,17 @@ func (s *Service) finishParts(co *task.Coro) (again bool) {
 	return more
 }
 
+// absentBrokers returns those that are down. One may have the log of a replica that was moved away,
+// and would use that again if the replica were moved back before it returns.
+func absentBrokers(image *coord.Image) (nodes []wire.NodeID) {
+	for _, b := range image.Brokers() {
+		if b.Fenced && b.Epoch != 0 && !b.Witness() {
+			nodes = append(nodes, b.Node)
+		}
+	}
+	return nodes
+}
+
 // finishOps returns one command's worth of them. A part's operations are never split.
 func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
 	add := func(some ...coord.Op) bool {
@@ -27,13 +39,16 @@ func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
 		}
 		return !more
 	}
+	allPresent := len(absentBrokers(image)) == 0
 	for p := range erased.Open(image, "") {
 		switch x := erased.ProgressOf(image, p); {
 		case x.State == nil && !image.Deleted(p.Partition.Topic) && !tier.HasObjects(image, p.Partition.Topic): // its files and objects are gone
 			if !add(erased.FinishOps(image, p, nil)...) {
 				return ops, true
 			}
-		case x.Complete() && !add(erased.FinishOps(image, p, x.State.Replicas)...):
+		case x.State != nil && !add(x.RecheckOps()...):
+			return ops, true
+		case x.Complete() && allPresent && !add(erased.FinishOps(image, p, x.State.Replicas)...):
 			return ops, true
 		}
 	}

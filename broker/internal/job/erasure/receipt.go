@@ -115,6 +115,11 @@ func awaited(image *coord.Image, x erased.Progress) (all []string) {
 	if x.AwaitsStore() {
 		add("the object store", x.Of(erased.Store))
 	}
+	if x.Complete() {
+		for _, node := range absentBrokers(image) {
+			add(fmt.Sprint("node ", node), erased.Confirmation{Trouble: "it is down, and may have files from before a move"})
+		}
+	}
 	return all
 }
 
@@ -127,6 +132,8 @@ func searchStatements(h erased.Header, held bool) []wire.ErasureStatement {
 		copies.Detail = fmt.Sprintf("%d dead letters discarded, %d delayed records and retries cancelled; a last search has found no more", h.Discarded, h.Cancelled)
 	case held:
 		copies.State = wire.ErasureHeld
+	case h.Held:
+		copies.State, copies.Detail = wire.ErasureHeld, h.Trouble
 	case h.Phase == erased.Searching:
 		copies.Detail = "the client is still searching"
 	case h.Trouble != "":

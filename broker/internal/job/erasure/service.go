@@ -37,11 +37,11 @@ type Config struct {
 	Reporters []func(*coord.Image, erased.Header) []wire.ErasureStatement
 }
 
-// A Service is one broker's part in the erasures. Its methods are safe for concurrent use and do not block, except Sweep.
+// A Service is one broker's part in the erasures. Its methods are safe for concurrent use and do not block.
 type Service struct {
 	Config
 	replicaLoop, finishLoop loop
-	sweepWanted             chan struct{}
+	SweepWanted             chan struct{} // signalled when DueSweeps may have changed
 	rewrites                atomic.Int64
 
 	unswept unsweptSet
@@ -50,7 +50,7 @@ type Service struct {
 
 // New returns a service whose work begins when Changed finds some.
 func New(c Config) *Service {
-	s := &Service{Config: c, sweepWanted: make(chan struct{}, 1)}
+	s := &Service{Config: c, SweepWanted: make(chan struct{}, 1)}
 	s.replicaLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("an erasure", 1, 1).NewGroup(), pass: (&replicaWorker{Service: s}).pass}
 	s.finishLoop = loop{node: c.Node, group: c.Work.NewQueue("the end of an erasure", 1, 1).NewGroup(), pass: s.finishParts}
 	return s
@@ -64,7 +64,7 @@ func (s *Service) Changed(image *coord.Image) {
 		s.finishLoop.start()
 	}
 	if s.unswept.follow(image) {
-		task.Signal(s.sweepWanted)
+		task.Signal(s.SweepWanted)
 	}
 }
 

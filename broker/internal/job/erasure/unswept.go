@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/coord"
@@ -39,4 +40,35 @@ func (u *unsweptSet) all() []string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return slices.Sorted(maps.Keys(u.ids))
+}
+
+// abandonedAfter is how long a client may take from its first request to its last.
+const abandonedAfter = time.Hour
+
+// HasUnswept reports whether any erasure still needs a search for its copies.
+func (s *Service) HasUnswept() bool { return len(s.unswept.all()) > 0 }
+
+// DueSweeps returns the erasures whose copies are to be searched for now.
+func (s *Service) DueSweeps() (due []erased.Header) {
+	if !s.isController() {
+		return nil
+	}
+	image := s.Node.Image()
+	for _, id := range s.unswept.all() {
+		h, found := erased.Find(image, id)
+		if h.Phase == erased.Searching && time.Duration(s.Node.Now().Wall-h.Created)*time.Millisecond > abandonedAfter {
+			h.Phase, h.Interrupted = erased.Submitted, true
+		}
+		ready := found && (h.Phase == erased.Submitted || h.Phase == erased.Sweeping)
+		for p := range erased.Open(image, id) {
+			x := erased.ProgressOf(image, p)
+			if ready = ready && h.Phase == erased.Submitted && (x.State == nil || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned); !ready {
+				break
+			}
+		}
+		if ready {
+			due = append(due, h)
+		}
+	}
+	return due
 }

@@ -23,6 +23,14 @@ const (
 
 func markOf(item coord.Item) wire.Offset { return wire.Offset(wire.NewReader(item.Value).I64()) }
 
+// Trimmed returns the offset of a partition's latest trim, or 0.
+func Trimmed(image *coord.Image, id wire.PartitionID) wire.Offset {
+	if item, found := image.Get(table, id.String()); found {
+		return markOf(item)
+	}
+	return 0
+}
+
 func partitionOf(item coord.Item) (id wire.PartitionID) {
 	_, _ = fmt.Sscanf(item.Key, "%d-%d", &id.Topic, &id.Partition) // else it is no partition, and is deleted
 	return id

@@ -120,3 +120,12 @@ func (x Progress) ReopenOps(node wire.NodeID) (ops []coord.Op) {
 	}
 	return append(ops, coord.Op{Table: ConfirmationsTable, Key: x.key + "/" + string(Store), Delete: true})
 }
+
+// RecheckOps takes back the checks that were made before a replica joined which may still have the records.
+func (x Progress) RecheckOps() []coord.Op {
+	checked := func(node wire.NodeID) bool { return x.Of(Replica(x.State, node)).Stage == Checked }
+	if x.Replicas() >= Cleaned || !slices.ContainsFunc(x.State.Replicas, checked) {
+		return nil
+	}
+	return x.ReopenOps(wire.NoNode)
+}

@@ -49,6 +49,7 @@ type Header struct {
 	Discarded   int64 `json:"discarded,omitempty"`   // dead letters
 
 	Trouble string `json:"trouble,omitempty"` // why the last search for copies has failed
+	Held    bool   `json:"held,omitempty"`    // that is a hold
 }
 
 // HeaderOf decodes an item of HeadersTable.

@@ -1,4 +1,4 @@
-package erasure
+package sweeper
 
 import (
 	"context"
@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
-	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
+	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -19,116 +18,20 @@ import (
 	"github.com/teralog/teralog/wire/peer"
 )
 
-const (
-	sweepRetry   = 15 * time.Second
-	sweepTimeout = 30 * time.Minute
-	// settleTime precedes a last search. By then no queue has an erased record in its cache, from which it could write a letter.
-	settleTime = 2 * queue.MaxCacheAge
-	// abandonedAfter is how long a client may take from its first request to its last.
-	abandonedAfter = time.Hour
-)
-
-// Sweep searches for the copies of erased records while this broker is the controller, until ctx ends.
-// connect returns a client with the broker's own rights.
-func (s *Service) Sweep(ctx context.Context, connect func() (*client.Client, error)) {
-	var retry <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.sweepWanted:
-		case <-retry:
-		}
-		if retry = nil; len(s.unswept.all()) > 0 {
-			retry = time.After(sweepRetry)
-		}
-		due := s.dueSweeps(s.Node.Image())
-		if slices.ContainsFunc(due, func(h erased.Header) bool { return h.Phase == erased.Sweeping }) {
-			task.Sleep(ctx, settleTime)
-		}
-		if len(due) == 0 || s.sweepSome(ctx, connect, due) == nil {
-			continue
-		}
-		for i := 0; i < len(due) && len(due) > 1; i++ { // so that one erasure's trouble holds up no other
-			_ = s.sweepSome(ctx, connect, due[i:i+1])
-		}
-		task.Sleep(ctx, sweepRetry)
-	}
-}
-
-// dueSweeps returns the erasures whose copies are to be searched for now.
-func (s *Service) dueSweeps(image *coord.Image) (due []erased.Header) {
-	if !s.isController() {
-		return nil
-	}
-	for _, id := range s.unswept.all() {
-		h, found := erased.Find(image, id)
-		if h.Phase == erased.Searching && time.Duration(s.Node.Now().Wall-h.Created)*time.Millisecond > abandonedAfter {
-			h.Phase, h.Interrupted = erased.Submitted, true
-		}
-		ready := found && (h.Phase == erased.Submitted || h.Phase == erased.Sweeping)
-		for p := range erased.Open(image, id) {
-			x := erased.ProgressOf(image, p)
-			if ready = ready && h.Phase == erased.Submitted && (x.State == nil || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned); !ready {
-				break
-			}
-		}
-		if ready {
-			due = append(due, h)
-		}
-	}
-	return due
-}
-
-// sweepSome does one search for several erasures, and stores its outcome. The failure of one alone goes into its receipt.
-func (s *Service) sweepSome(ctx context.Context, connect func() (*client.Client, error), headers []erased.Header) error {
-	c, err := connect()
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	limited, cancel := context.WithTimeout(ctx, sweepTimeout)
-	defer cancel()
-	w := newSweep(s, c, headers)
-	failure := w.run(limited)
-	var ops []coord.Op
-	for _, e := range w.erasures {
-		before := e.Trouble
-		switch e.Trouble = ""; {
-		case failure != nil && len(headers) == 1:
-			e.Trouble = fmt.Sprintf("%.300v", failure)
-		case failure != nil:
-		case e.found || e.Phase == erased.Submitted:
-			e.Phase = erased.Sweeping
-		default:
-			e.Phase = erased.Swept
-		}
-		ops = append(ops, erased.AddOps(s.Node.Image(), e.parts)...)
-		if failure == nil || e.found || e.Trouble != before {
-			ops = append(ops, e.Op()) // after its parts
-		}
-	}
-	for err == nil && len(ops) > 0 {
-		some := erased.Fitting(ops)
-		_, err = task.Block(ctx, nil, wire.CodeTimeout, func(done func(coord.Result, error)) { s.Node.Submit(coord.Put{Ops: some}, done) })
-		ops = ops[len(some):]
-	}
-	return errors.Join(failure, err)
-}
-
 // A sweep is one search for the retries and dead letters of some erasures' records.
 type sweep struct {
-	*Service
+	*erasure.Service
 	client   *client.Client
 	erasures []*sweptErasure
 	topics   []string
-	origins  map[origin]*sweptErasure
+	origins  map[origin]original
 }
 
 type sweptErasure struct {
 	erased.Header
 	found bool
 	parts []erased.Part // to add
+	notes []coord.Op
 }
 
 // An origin is what a copy says of its original.
@@ -138,8 +41,18 @@ type origin struct {
 	time   int64
 }
 
-func newSweep(s *Service, c *client.Client, headers []erased.Header) *sweep {
-	w := &sweep{Service: s, client: c, origins: map[origin]*sweptErasure{}}
+// An original is an erased record. A copy that arrived before notBefore is that of another
+// record with the same offset and time, from an earlier topic of the same name.
+type original struct {
+	erasure   *sweptErasure
+	notBefore int64
+}
+
+// clockMargin is how far, in ms, the clocks of two leaders may differ.
+const clockMargin = 30_000
+
+func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sweep {
+	w := &sweep{Service: s, client: c, origins: map[origin]original{}}
 	for _, h := range headers {
 		e := &sweptErasure{Header: h}
 		w.erasures, w.topics = append(w.erasures, e), append(w.topics, h.Topics...)
@@ -147,8 +60,15 @@ func newSweep(s *Service, c *client.Client, headers []erased.Header) *sweep {
 			if !slices.Contains(h.Topics, p.Topic) {
 				continue
 			}
+			var created int64
+			if t := s.Node.Image().TopicByID(p.Partition.Topic); t != nil {
+				created = t.Created
+			}
 			for _, r := range p.Records() {
-				w.origins[origin{client.TopicPartition{Topic: p.Topic, Partition: p.Partition.Partition}, r.Offset, r.Time}] = e
+				key, o := origin{client.TopicPartition{Topic: p.Topic, Partition: p.Partition.Partition}, r.Offset, r.Time}, original{e, min(r.AppendTime, created)}
+				if known, found := w.origins[key]; !found || o.notBefore < known.notBefore {
+					w.origins[key] = o
+				}
 			}
 		}
 	}
@@ -157,13 +77,25 @@ func newSweep(s *Service, c *client.Client, headers []erased.Header) *sweep {
 }
 
 // owner returns the erasure of a copy's original, or nil.
-func (w *sweep) owner(topic string, partition int32, offset wire.Offset, time int64) *sweptErasure {
-	return w.origins[origin{client.TopicPartition{Topic: topic, Partition: partition}, offset, time}]
+func (w *sweep) owner(topic string, partition int32, offset wire.Offset, time, arrived int64) *sweptErasure {
+	if o := w.origins[origin{client.TopicPartition{Topic: topic, Partition: partition}, offset, time}]; arrived+clockMargin >= o.notBefore {
+		return o.erasure
+	}
+	return nil
 }
 
 // run follows the way that copies travel, so that one which moves on meanwhile is met later.
 func (w *sweep) run(ctx context.Context) error {
-	copies := w.copies(w.Node.Image(), w.topics)
+	image := w.Node.Image()
+	for _, e := range w.erasures {
+		for _, t := range w.Copies(image, e.Topics) {
+			if t.Trashed() {
+				e.notes = append(e.notes, erased.NoteOp(e.ID, wire.ErasureStatement{State: wire.ErasureRemains, Subject: t.Name,
+					Detail: "it may have copies, and was in the trash; purge it, or erase again after an undelete"}))
+			}
+		}
+	}
+	copies := slices.DeleteFunc(w.Copies(image, w.topics), (*coord.Topic).Trashed)
 	for _, kind := range []func(string) bool{wire.IsRetryTopic, wire.IsDeadLetterTopic} {
 		for _, t := range copies {
 			if !kind(t.Name) || len(w.origins) == 0 {
@@ -216,7 +148,7 @@ func (w *sweep) sweepTopic(ctx context.Context, t *coord.Topic) error {
 func (w *sweep) search(ctx context.Context, t *coord.Topic) (storedCopies, error) {
 	stored, pending := storedCopies{}, map[*sweptErasure][]wire.DelayID{}
 	err := w.client.Operator().SearchTopic(ctx, t.Name, func(r *client.FoundRecord) error {
-		e := w.owner(r.Topic, r.Partition, r.Offset, r.Time)
+		e := w.owner(r.Topic, r.Partition, r.Offset, r.Time, r.Arrived)
 		switch {
 		case e == nil:
 			return nil
@@ -240,18 +172,21 @@ func (w *sweep) search(ctx context.Context, t *coord.Topic) (storedCopies, error
 	return stored, err
 }
 
+var errHeld = errors.New("it is on hold; the erasure continues when that ends")
+
 // discard removes letters as a user does, so that a strict queue lets their keys go on.
 func (w *sweep) discard(ctx context.Context, t *coord.Topic) error {
 	if t.Config.Held() {
-		return errors.New("it is on hold; the erasure continues when that ends")
+		return errHeld
 	}
-	selected := map[wire.Offset]*sweptErasure{}
+	selected := map[[2]wire.Offset]*sweptErasure{}  // a filter may see a letter twice
 	group := t.Name[len(wire.DeadLetterTopic("")):] // or one that has the same topic
 	_, err := w.client.Redrive(ctx, group, client.RedriveOptions{Discard: true, Filter: func(l *client.DeadLetter) bool {
-		if e := w.owner(l.Topic, l.Partition, l.Offset, l.Time); e != nil {
-			selected[l.Position] = e
+		e := w.owner(l.Topic, l.Partition, l.Offset, l.Time, l.StoredAt)
+		if e != nil {
+			selected[[2]wire.Offset{l.Position, l.Offset}] = e
 		}
-		return selected[l.Position] != nil
+		return e != nil
 	}})
 	for _, e := range selected {
 		if err == nil {
@@ -267,7 +202,7 @@ func (w *sweep) remnants(ctx context.Context, copies []*coord.Topic) (parts []er
 	image := w.Node.Image()
 	var targets []wire.TopicID
 	for _, name := range w.topics {
-		if t := image.Topic(name); t != nil {
+		if t := image.AnyTopic(name); t != nil {
 			targets = append(targets, t.ID)
 		}
 	}

@@ -1,0 +1,37 @@
+package erased
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/wire"
+)
+
+func TestPartsKeepAnyPositionsAndFitTheMetadata(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, n := range []int{0, 1, maxPartRecords, 3*maxPartRecords + 1} {
+		var all []wire.ErasedRecord
+		for i := range n {
+			r := wire.ErasedRecord{Offset: wire.Offset(random.Int64()), AppendTime: random.Int64(), Time: int64(random.Uint64())}
+			if i%3 == 0 {
+				r.AppendTime = wire.NotStored
+			}
+			all = append(all, r)
+		}
+		want, like := wire.SortErased(all), Part{Erasure: "id", Partition: wire.PartitionID{Topic: 7, Partition: 3}, Topic: "orders", CompactTo: 5, Nodes: []wire.NodeID{1, 2}}
+		var got wire.ErasedRecords
+		for _, p := range NewParts(like, want) {
+			item := coord.Item{Key: p.Key(), Value: p.Encode()}
+			decoded := PartOf(item)
+			if len(item.Value) > coord.MaxValueBytes || decoded.Key() != item.Key || decoded.Topic != "orders" || !slices.Equal(decoded.Nodes, like.Nodes) {
+				t.Fatalf("%d records: a part of %d bytes comes back as %s", n, len(item.Value), decoded.Key())
+			}
+			got = append(got, decoded.Records()...)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%d records come back as %d others", n, len(got))
+		}
+	}
+}
