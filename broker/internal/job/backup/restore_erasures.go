@@ -29,7 +29,7 @@ const (
 type planErasures struct {
 	all                   []knownErasure
 	parts                 map[wire.PartitionID][]erased.Part // by the partition's id in the backup
-	origins, sweptOrigins map[origin]bool                    // the latter only of finished erasures
+	origins, sweptOrigins copyOrigins                        // the latter only of finished erasures
 	// strictLetters has the dead-letter topics of strict queues. Only a discard lets the key of such a letter go on.
 	strictLetters map[string]bool
 }
@@ -47,7 +47,7 @@ func (s *Service) loadErasures(r repo.Repo, j *job, p *plan) (*planErasures, err
 	if err != nil {
 		return nil, err
 	}
-	x := &planErasures{origins: map[origin]bool{}, sweptOrigins: map[origin]bool{}}
+	x := &planErasures{origins: copyOrigins{}, sweptOrigins: copyOrigins{}}
 	withCopies := slices.ContainsFunc(p.Topics, holdsCopies)
 	for _, e := range all {
 		applies := false
@@ -59,8 +59,8 @@ func (s *Service) loadErasures(r repo.Repo, j *job, p *plan) (*planErasures, err
 			}
 			for _, r := range part.Records() {
 				o := origin{cmp.Or(name, part.Topic), part.Partition.Partition, r.Offset, r.Time}
-				if x.origins[o] = true; e.Phase == erased.Swept {
-					x.sweptOrigins[o] = true
+				if x.origins.add(o, r.AppendTime); e.Phase == erased.Swept {
+					x.sweptOrigins.add(o, r.AppendTime)
 				}
 			}
 			applies = true

@@ -21,7 +21,7 @@ type origin struct {
 // A thinner takes erased records out of the batches of one partition.
 type thinner struct {
 	records wire.ErasedRecords
-	origins map[origin]bool        // whose copies go too
+	origins copyOrigins            // whose copies go too
 	keys    map[string]wire.Offset // in a compacted topic, a key's records below this offset go too
 }
 
@@ -133,7 +133,18 @@ func (x *thinner) goes(b wire.Batch, r *wire.Record) bool {
 		return false
 	}
 	e, isCopy := handlertopic.Open(*r)
-	return isCopy && x.origins[origin{e.Topic, e.Partition, e.Offset, e.Time}]
+	notBefore, isErased := x.origins[origin{e.Topic, e.Partition, e.Offset, e.Time}]
+	_, arrived := handlertopic.First(r, b.AppendTime())
+	return isCopy && isErased && erased.MayBeCopy(arrived, notBefore)
+}
+
+// copyOrigins has the append times of erased records.
+type copyOrigins map[origin]int64
+
+func (all copyOrigins) add(o origin, appendTime int64) {
+	if known, found := all[o]; !found || appendTime < known {
+		all[o] = appendTime
+	}
 }
 
 // thin returns the verified batches of data without the erased records.

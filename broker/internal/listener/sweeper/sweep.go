@@ -41,15 +41,11 @@ type origin struct {
 	time   int64
 }
 
-// An original is an erased record. A copy that arrived before notBefore is that of another
-// record with the same offset and time, from an earlier topic of the same name.
+// An original is an erased record.
 type original struct {
 	erasure   *sweptErasure
-	notBefore int64
+	notBefore int64 // see erased.MayBeCopy
 }
-
-// clockMargin is how far, in ms, the clocks of two leaders may differ.
-const clockMargin = 30_000
 
 func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sweep {
 	w := &sweep{Service: s, client: c, origins: map[origin]original{}}
@@ -78,7 +74,7 @@ func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sw
 
 // owner returns the erasure of a copy's original, or nil.
 func (w *sweep) owner(topic string, partition int32, offset wire.Offset, time, arrived int64) *sweptErasure {
-	if o := w.origins[origin{client.TopicPartition{Topic: topic, Partition: partition}, offset, time}]; arrived+clockMargin >= o.notBefore {
+	if o := w.origins[origin{client.TopicPartition{Topic: topic, Partition: partition}, offset, time}]; erased.MayBeCopy(arrived, o.notBefore) {
 		return o.erasure
 	}
 	return nil

@@ -164,3 +164,10 @@ func Fitting(ops []coord.Op) []coord.Op {
 	}
 	return ops
 }
+
+// MayBeCopy reports whether a retry or a letter that arrived at some time can come from a record that did not exist before
+// another, both in ms. If not, it comes from an earlier topic of the same name, with the same offset and time.
+func MayBeCopy(arrived, notBefore int64) bool {
+	const clockMargin = 30_000 // between two leaders
+	return arrived+clockMargin >= notBefore
+}
