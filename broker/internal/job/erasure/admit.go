@@ -1,7 +1,6 @@
 package erasure
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -19,8 +18,6 @@ const (
 	maxTopics     = 100  // of one erasure
 	maxPartitions = 1000 // of one request
 )
-
-var validID = regexp.MustCompile(`^\d{8}-\d{6}-[a-z0-9]{6}$`)
 
 func invalid(format string, args ...any) error {
 	return wire.Errorf(wire.CodeInvalidRequest, format, args...)
@@ -116,7 +113,7 @@ func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureReques
 	}
 	h, exists := erased.Find(image, req.ID)
 	switch {
-	case !validID.MatchString(req.ID):
+	case !erased.ValidID(req.ID):
 		return nil, invalid("%.60q is no id of an erasure", req.ID)
 	case len(req.Reference) > wire.MaxErasureReference || strings.ContainsFunc(req.Reference, unicode.IsControl):
 		return nil, invalid("a reference is one line of at most %d bytes", wire.MaxErasureReference)
@@ -141,7 +138,7 @@ func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureReques
 		h.Phase = erased.Searching
 	}
 	h.Interrupted, h.Unreadable, h.Cancelled = false, max(req.Unreadable, 0), max(req.Cancelled, 0)
-	return s.withSpace(image, append(ops, h.Op()))
+	return s.WithSpace(image, append(ops, h.Op()))
 }
 
 func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts []erased.Part, _ error) {
@@ -168,15 +165,15 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 	return parts, nil
 }
 
-// withSpace adds the operations that forget the oldest finished erasures, if the tables are full.
-func (s *Service) withSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, error) {
+// WithSpace adds the operations that forget the oldest finished erasures, if the tables are full.
+func (s *Service) WithSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, error) {
 	if erased.Bytes(image) < erased.MaxBytes {
 		return ops, nil
 	}
 	const forgottenAtOnce = 20
 	all, forgotten := ops, 0
 	for h := range erased.Headers(image) {
-		if h.Phase == erased.Swept && s.receipt(image, h).State <= wire.ErasureRemains {
+		if h.Phase == erased.Swept && s.Receipt(image, h).State <= wire.ErasureRemains {
 			all = append(all, erased.ForgetOps(image, h.ID)...)
 			if forgotten++; forgotten == forgottenAtOnce {
 				break

@@ -22,13 +22,13 @@ func (s *Service) List(_ *admission.Caller, req *wire.ErasureRequest, reply func
 		resp := new(wire.ErasureResponse)
 		if req.ID != "" {
 			if h, found := erased.Find(image, req.ID); found {
-				resp.Erasures = append(resp.Erasures, s.receipt(image, h))
+				resp.Erasures = append(resp.Erasures, s.Receipt(image, h))
 			}
 			return resp, nil
 		}
 		all := slices.Collect(image.Items(erased.HeadersTable, ""))
 		for _, item := range slices.Backward(all[max(len(all)-maxListed, 0):]) {
-			e := s.receipt(image, erased.HeaderOf(item))
+			e := s.Receipt(image, erased.HeaderOf(item))
 			e.Statements = nil
 			resp.Erasures = append(resp.Erasures, e)
 		}
@@ -36,8 +36,8 @@ func (s *Service) List(_ *admission.Caller, req *wire.ErasureRequest, reply func
 	})
 }
 
-// receipt returns an erasure with its statements, the most pressing first.
-func (s *Service) receipt(image *coord.Image, h erased.Header) wire.Erasure {
+// Receipt returns an erasure with its statements, the most pressing first.
+func (s *Service) Receipt(image *coord.Image, h erased.Header) wire.Erasure {
 	e := wire.Erasure{ID: h.ID, User: h.User, Reference: h.Reference, Created: h.Created, Topics: h.Topics, Copies: h.Cancelled + h.Discarded}
 	byPartition := map[wire.PartitionID][]erased.Part{}
 	for p := range erased.Parts(image, h.ID) {

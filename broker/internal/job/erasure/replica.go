@@ -159,6 +159,9 @@ func (w *replicaWorker) clean(co *task.Coro, j job) error {
 
 // check reports whether a replica has any of the records again.
 func (w *replicaWorker) check(co *task.Coro, image *coord.Image, j job) (hasRecords bool, _ error) {
+	if w.Appending != nil && w.Appending(image, j.replica.ID()) {
+		return false, errNotYet
+	}
 	all, v := erased.RecordsOf(j.parts), j.replica.View()
 	if len(all) > 0 && v.End < w.reachable(image, j.replica, all[len(all)-1].Offset+1) { // a response with them may be on its way
 		return false, errors.New("the replica has not caught up")

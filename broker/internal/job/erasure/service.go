@@ -33,6 +33,9 @@ type Config struct {
 	Purger    *purge.Service
 	Owners    func(*coord.Image) *ownership.Index
 
+	// Appending reports whether a mirror may be about to append records to a partition that an image erases.
+	Appending func(*coord.Image, wire.PartitionID) bool
+
 	// Reporters add the statements about places outside the cluster's replicas to a receipt.
 	Reporters []func(*coord.Image, erased.Header) []wire.ErasureStatement
 }
@@ -135,7 +138,7 @@ func (s *Service) Health(r *health.Report) {
 		if time.Duration(r.Now.Wall-h.Created)*time.Millisecond < late {
 			continue
 		}
-		for _, statement := range s.receipt(image, h).Statements {
+		for _, statement := range s.Receipt(image, h).Statements {
 			if statement.State == wire.ErasureUnconfirmed {
 				r.Warning("erasure_overdue", fmt.Sprintf("erasure %s is not finished: %s: %s", id, statement.Subject, statement.Detail), "teralog erasure describe "+id)
 				return

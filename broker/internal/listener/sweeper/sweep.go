@@ -123,7 +123,7 @@ type storedCopies map[*sweptErasure]map[int32][]wire.ErasedRecord
 
 func (w *sweep) sweepTopic(ctx context.Context, t *coord.Topic) error {
 	stored, err := w.search(ctx, t)
-	if err == nil && len(stored) > 0 && wire.IsDeadLetterTopic(t.Name) {
+	if err == nil && len(stored) > 0 && wire.IsDeadLetterTopic(t.Name) && t.Config.Mirror == coord.MirrorNone { // a copy or a sealed topic takes no writes
 		if err = w.discard(ctx, t); err == nil {
 			stored, err = w.search(ctx, t) // for those of aborted transactions
 		}

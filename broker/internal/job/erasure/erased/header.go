@@ -3,6 +3,7 @@ package erased
 import (
 	"encoding/json"
 	"iter"
+	"regexp"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -48,9 +49,15 @@ type Header struct {
 	Cancelled   int64 `json:"cancelled,omitempty"`   // pending delayed records and retries
 	Discarded   int64 `json:"discarded,omitempty"`   // dead letters
 
+	// Awaits names the mirror whose source may still send records or copies.
+	Awaits string `json:"awaits,omitempty"`
+
 	Trouble string `json:"trouble,omitempty"` // why the last search for copies has failed
 	Held    bool   `json:"held,omitempty"`    // that is a hold
 }
+
+// ValidID reports whether id has the form of an erasure's.
+var ValidID = regexp.MustCompile(`^\d{8}-\d{6}-[a-z0-9]{6}$`).MatchString
 
 // HeaderOf decodes an item of HeadersTable.
 func HeaderOf(item coord.Item) Header {
