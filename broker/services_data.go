@@ -175,7 +175,8 @@ func (b *Broker) mirrorService() (service, error) {
 		certificateField = b.logins.CertificateField
 	}
 	s := mirror.New(host.Config{
-		Node: n.ID(), Cluster: n.Cluster(), Work: b.work, Wheel: b.work.Wheel(), Now: b.env.Now, Data: b.data, Net: n.Net(),
+		Erasures: func() host.Erasures { return b.erasures },
+		Node:     n.ID(), Cluster: n.Cluster(), Work: b.work, Wheel: b.work.Wheel(), Now: b.env.Now, Data: b.data, Net: n.Net(),
 		Dial: b.env.mirrorDialer(ctx), Image: n.Image, Controller: n.Coord().Controller, Barrier: n.Barrier, Submit: n.Submit,
 		CallCoordinator: b.coordinators.Locator.Call, Tiered: b.config.TierURL != "", StateChanged: b.reportMirror,
 		DialKafka: b.env.kafkaDialer(ctx), AlterACLs: b.security.AlterACLs, Trail: b.security.Trail, Tier: b.tier, Keys: b.keys,

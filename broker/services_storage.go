@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/compactor"
 	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/indexer"
+	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/listener/sweeper"
@@ -56,6 +57,8 @@ func (b *Broker) purgeService() (service, error) {
 func (b *Broker) erasureService() (service, error) {
 	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
 	s.Reporters = append(s.Reporters, b.backups.ErasureStatements)
+	s.Reporters = append(s.Reporters, export.ErasureStatements)
+	s.Appending = b.mirrors.Erased.Appending
 	b.erasures = s
 	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: func(ctx context.Context) { sweeper.Run(ctx, s) }}, nil
 }

@@ -74,6 +74,7 @@ const (
 	APILogins          API = 96
 	APIUserDelays      API = 97
 	APIErasure         API = 100
+	APIMirrorErasures  API = 102
 )
 
 var apis = [...]apiRow{
@@ -178,4 +179,5 @@ var apis = [...]apiRow{
 	99:                 {"GiveWay", 0, 0, nil, nil, 2},
 	APIErasure:         {"Erasure", 0, 0, fresh[ErasureRequest], fresh[ErasureResponse], 40},
 	101:                {"ScrubDelays", 0, 0, nil, nil, 40},
+	APIMirrorErasures:  {"MirrorErasures", 0, 0, fresh[MirrorErasuresRequest], fresh[MirrorErasuresResponse], 40},
 }

@@ -4190,3 +4190,116 @@ func (m *ErasureStatement) decode(r *Reader) {
 	m.Subject = r.String()
 	m.Detail = r.String()
 }
+
+// API implements Message.
+func (*MirrorErasuresRequest) API() API { return APIMirrorErasures }
+
+// AppendTo implements Message.
+func (m *MirrorErasuresRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = Append8(dst, m.Action)
+	dst = AppendString(dst, m.Mirror)
+	dst = Append8(dst, m.Role)
+	dst = Append64(dst, m.Record)
+	dst = AppendCount(dst, len(m.Topics))
+	for j := range m.Topics {
+		dst = Append64(dst, m.Topics[j])
+	}
+	dst = Append64(dst, m.Version)
+	dst = AppendSlice(dst, m.Reports, (*ErasureReport).append)
+	dst = m.ID.append(dst)
+	dst = Append64(dst, m.From)
+	dst = Append64(dst, m.To)
+	return dst
+}
+
+// Decode implements Message.
+func (m *MirrorErasuresRequest) Decode(r *Reader, v Version) {
+	m.Action = r.U8()
+	m.Mirror = r.String()
+	m.Role = FollowerRole(r.U8())
+	m.Record = r.I64()
+	m.Topics = Resize(m.Topics, r.ArrayLen(8))
+	for j := range m.Topics {
+		m.Topics[j] = TopicID(r.U64())
+	}
+	m.Version = r.I64()
+	m.Reports = ReadSlice(r, m.Reports, (*ErasureReport).least, (*ErasureReport).decode)
+	m.ID.decode(r)
+	m.From = Offset(r.I64())
+	m.To = Offset(r.I64())
+}
+
+func (*ErasureReport) least() int { return 11 }
+
+func (m *ErasureReport) append(dst []byte) []byte {
+	dst = AppendString(dst, m.ID)
+	dst = Append64(dst, m.Digest)
+	dst = Append8(dst, m.State)
+	dst = AppendText(dst, m.Detail)
+	return dst
+}
+
+func (m *ErasureReport) decode(r *Reader) {
+	m.ID = r.String()
+	m.Digest = r.U64()
+	m.State = ErasureState(r.U8())
+	m.Detail = r.String()
+}
+
+// API implements Message.
+func (*MirrorErasuresResponse) API() API { return APIMirrorErasures }
+
+// AppendTo implements Message.
+func (m *MirrorErasuresResponse) AppendTo(dst []byte, v Version) []byte {
+	dst = Append64(dst, m.Version)
+	dst = Append64(dst, m.Cursor)
+	dst = AppendSlice(dst, m.Erasures, (*MirroredErasure).append)
+	dst = AppendSlice(dst, m.Records, (*ErasedRecord).append)
+	return dst
+}
+
+// Decode implements Message.
+func (m *MirrorErasuresResponse) Decode(r *Reader, v Version) {
+	m.Version = r.I64()
+	m.Cursor = r.I64()
+	m.Erasures = ReadSlice(r, m.Erasures, (*MirroredErasure).least, (*MirroredErasure).decode)
+	m.Records = ReadLongSlice(r, m.Records, (*ErasedRecord).least, (*ErasedRecord).decode)
+}
+
+func (*MirroredErasure) least() int { return 23 }
+
+func (m *MirroredErasure) append(dst []byte) []byte {
+	dst = AppendString(dst, m.ID)
+	dst = Append64(dst, m.Digest)
+	dst = AppendBool(dst, m.Final)
+	dst = AppendString(dst, m.User)
+	dst = AppendString(dst, m.Reference)
+	dst = Append64(dst, m.Created)
+	dst = AppendBool(dst, m.Urgent)
+	dst = AppendStrings(dst, m.Topics)
+	dst = AppendSlice(dst, m.Parts, (*MirroredPart).append)
+	return dst
+}
+
+func (m *MirroredErasure) decode(r *Reader) {
+	m.ID = r.String()
+	m.Digest = r.U64()
+	m.Final = r.Bool()
+	m.User = r.String()
+	m.Reference = r.String()
+	m.Created = r.I64()
+	m.Urgent = r.Bool()
+	m.Topics = ReadStrings(r, m.Topics)
+	m.Parts = ReadSlice(r, m.Parts, (*MirroredPart).least, (*MirroredPart).decode)
+}
+
+func (*MirroredPart) least() int { return 1 }
+
+func (m *MirroredPart) append(dst []byte) []byte {
+	dst = AppendBytes(dst, m.Data)
+	return dst
+}
+
+func (m *MirroredPart) decode(r *Reader) {
+	m.Data = r.Bytes()
+}

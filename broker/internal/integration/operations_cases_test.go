@@ -606,6 +606,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"mirror.cut": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
 			cut.NewRequest(cut.Actions, cut.PagesRequest{{Target: wire.PartitionID{Topic: x.id}}}),
 		}},
+		"mirror.follow-erasures": {requests: []any{&wire.MirrorErasuresRequest{}}},
 		"mirror.hold-tombstones": {requests: []any{&wire.MirrorHoldRequest{Topic: x.id}}},
 		"mirror.move-delays": {also: allowances(ops.Rights{Topic: wire.OpAlterConfigs}), requests: []any{
 			&wire.ExportDelaysRequest{Target: id, Remove: make([]wire.MovedDelay, 1)},

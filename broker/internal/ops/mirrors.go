@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -42,6 +43,8 @@ var mirrorOps = []*Operation{
 		native: viaJSON(mirrored, (*export.Source).ServeHandlers), actions: []any{manageapi.MirrorHandlers}},
 	{Name: "mirror.hold-tombstones", Needs: Rights{Topic: read}, native: handle(holdForMirror),
 		check: on(func(c *check, r *wire.MirrorHoldRequest) { c.needTopic(r.Topic) })},
+	{Name: "mirror.follow-erasures", Open: true, Note: "topics without `read` are left out", Level: feature.Erasures, subject: "an erasure",
+		native: via(mirrored, (*export.Source).ServeErasures)},
 	{Name: "mirror.cut", Needs: Rights{Topic: read}, Note: "also `alter-configs` for delayed records, and `describe` on groups",
 		native: via(cuts, (*cut.Service).Serve), check: checkedLater},
 	{Name: "mirror.move-delays", Needs: Rights{Topic: read}, Note: "also `alter-configs`", Audit: "mirror.move-delays",

@@ -1,6 +1,7 @@
 package mirrorcheck
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -34,6 +35,7 @@ type digest struct {
 	offset           wire.Offset
 	content, key     uint64 // content is comparable only within a process
 	time             int64  // the earlier of its event and append time
+	appendTime       int64
 	keyed, tombstone bool
 }
 
@@ -92,15 +94,41 @@ func (all *Records) add(r *wire.Record, appendTime int64) error {
 	}
 	key := fnv.New64a()
 	key.Write(r.Key)
-	all.Next, all.digests = r.Offset+1, append(all.digests, digest{r.Offset, content, key.Sum64(), min(r.Time, appendTime), r.Key != nil, r.Value == nil})
+	all.Next, all.digests = r.Offset+1, append(all.digests, digest{r.Offset, content, key.Sum64(), min(r.Time, appendTime), appendTime, r.Key != nil, r.Value == nil})
 	return nil
+}
+
+// Has reports whether there is a record at an offset.
+func (all Records) Has(offset wire.Offset) bool {
+	_, found := slices.BinarySearchFunc(all.digests, offset, func(d digest, at wire.Offset) int { return cmp.Compare(d.offset, at) })
+	return found
+}
+
+// Without returns the positions of the records that other covers and lacks.
+func (all Records) Without(other Records) (only wire.ErasedRecords) {
+	for _, d := range all.digests {
+		if d.offset < other.Next && !other.Has(d.offset) {
+			only = append(only, wire.ErasedRecord{Offset: d.offset, AppendTime: d.appendTime, Time: d.time})
+		}
+	}
+	return only
+}
+
+// Differs reports whether either side lacks a record of the other.
+func (all Records) Differs(other Records) bool {
+	return len(all.Without(other))+len(other.Without(all)) > 0
 }
 
 // Cleanup says which records a copy may lack, or still have.
 type Cleanup struct {
 	Compacts bool
-	Start    wire.Offset // of the copy
-	Expired  int64       // below Start, its retention explains the records up to this time, in ms
+	Start    wire.Offset        // of the copy
+	Expired  int64              // below Start, its retention explains the records up to this time, in ms
+	Erased   wire.ErasedRecords // in either cluster
+}
+
+func (c Cleanup) erases(d digest) bool {
+	return slices.ContainsFunc(c.Erased.Within(d.offset, d.offset+1), func(r wire.ErasedRecord) bool { return r.AppendTime == d.appendTime })
 }
 
 // Compare fills p from the offsets that both sides cover.
@@ -133,7 +161,7 @@ func (p *Page) note(d digest, s side, same bool, c Cleanup) {
 		p.Equal++
 	case p.Promoted && d.offset >= p.CopyEnd:
 		p.Difference = fmt.Sprintf("the source has a record at offset %d, and the copy was promoted at %d", d.offset, p.CopyEnd)
-	case d.offset < c.Start && d.time <= c.Expired, compactable && d.tombstone:
+	case d.offset < c.Start && d.time <= c.Expired, compactable && d.tombstone, c.erases(d):
 		s = both
 	case !compactable:
 		p.Difference = s.describe(d.offset)

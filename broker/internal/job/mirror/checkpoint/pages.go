@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	dropEvery   = 2 * time.Second
+	DropEvery   = 2 * time.Second // between the deletions of unused pages
 	relistEvery = 5 * time.Minute // in case damage in a delay shard was skipped
 	maxDrops    = 1 << 14         // in one request
 
@@ -69,7 +69,7 @@ func (c *pageCopier) sync(co *task.Coro, k *Checkpointer, r *upstream.Instance, 
 		c.relistAt, c.losses = now+relistEvery, losses
 	}
 	if now >= c.dropAt {
-		c.dropAt = now + dropEvery
+		c.dropAt = now + DropEvery
 		if err := x.dropUnused(co, fresh); err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ const (
 	// partInterval spaces the cuts in which more than 100,000 parts change.
 	partInterval = 5 * time.Microsecond
 	// quietAfter gives the bounds and the pages time to follow the last change.
-	quietAfter = 2*dropEvery + boundsEvery
+	quietAfter = 2*DropEvery + boundsEvery
 )
 
 // errOldSource is the status of a mirror whose source takes no cuts.

@@ -21,18 +21,29 @@ func (s *Source) ServeHold(req *wire.MirrorHoldRequest, done func(error)) {
 		image := s.Image()
 		op := coord.Op{Table: meta.HoldsTable, Key: meta.TopicPrefix(req.Topic) + req.Mirror, Value: meta.AppendOffsets(nil, req.Offsets), Delete: len(req.Offsets) == 0}
 		old, held := image.Get(meta.HoldsTable, op.Key)
-		name, cluster, _ := strings.Cut(req.Mirror, "@")
+		if err := checkHolder(req.Mirror); err != nil {
+			return err
+		}
 		switch t := image.TopicByID(req.Topic); {
-		case !wire.ValidName(name) || !wire.ValidName(cluster):
-			return wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", req.Mirror)
 		case slices.Equal(old.Value, op.Value), !op.Delete && (t == nil || t.Internal()):
 			return nil
 		case !held && len(slices.Collect(image.Items(meta.HoldsTable, meta.TopicPrefix(req.Topic)))) >= MaxHolds:
-			return host.Invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", MaxHolds, t.Name)
+			return tooManyMirrors(t)
 		default:
 			return s.Commit(co, s.Submit, coord.Put{Ops: []coord.Op{op}})
 		}
 	})
+}
+
+func checkHolder(mirror string) error {
+	if name, cluster, _ := strings.Cut(mirror, "@"); !wire.ValidName(name) || !wire.ValidName(cluster) {
+		return wire.Errorf(wire.CodeInvalidName, "%.60q is not of the form mirror@cluster", mirror)
+	}
+	return nil
+}
+
+func tooManyMirrors(t *coord.Topic) error {
+	return host.Invalid("%d mirrors copy %s already; remove unused ones with `teralog mirror delete`", MaxHolds, t.Name)
 }
 
 // Held returns the offset from which mirrors still need a partition's tombstones
@@ -73,7 +84,7 @@ func RemoteMirrors(image *coord.Image, name string) (all []wire.MirrorStatus) {
 
 // DropHolds forgets a remote mirror, whose name is of the form mirror@cluster.
 func (s *Source) DropHolds(co *task.Coro, image *coord.Image, name string, submit host.Submit) error {
-	var ops []coord.Op
+	ops := forgetOps(image, name)
 	for item := range image.Items(meta.HoldsTable, "") {
 		if _, holder := meta.SplitKey(item.Key); holder == name {
 			ops = append(ops, coord.Op{Table: meta.HoldsTable, Key: item.Key, Delete: true})

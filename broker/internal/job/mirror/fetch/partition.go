@@ -137,7 +137,18 @@ func (r *Fetcher) write(p *partition, data []byte, done func(error)) {
 		done(err)
 		return
 	}
-	r.Pool.Submit(func() { replica.AppendMirrored(p.epoch, data, AppendTimeout, finish) }, nil)
+	r.Pool.Submit(func() {
+		end := r.Erased.BeginAppend(p.ID)
+		appended := func(err error) {
+			end()
+			finish(err)
+		}
+		if kept, err := r.withoutErased(p.ID, data); err != nil {
+			appended(err)
+		} else {
+			replica.AppendMirrored(p.epoch, kept, AppendTimeout, appended)
+		}
+	}, nil)
 }
 
 // fork ends the mirrored part of the log.

@@ -9,8 +9,8 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// currentFor is for how long a partition has no lag after a fetch that found nothing more.
-const currentFor = 2 * pollEvery
+// CurrentFor is for how long a partition has no lag after a fetch that found nothing more.
+const CurrentFor = 2 * pollEvery
 
 // A topic joins the cuts once its copy lags by less than joinLag, since all others then wait for it.
 const joinLag = 30 * time.Second
@@ -19,7 +19,7 @@ func (p *partition) progress(now int64) wire.MirrorPartition {
 	s := p.MirrorPartition
 	s.Error = p.problem()
 	switch since := max(now-p.lastSynced(), 0); {
-	case p.current && since <= currentFor.Milliseconds():
+	case p.current && since <= CurrentFor.Milliseconds():
 		s.LagMillis = 0
 	case p.syncedAt > 0:
 		s.LagMillis = since
@@ -50,7 +50,7 @@ type Figures struct {
 func (r *Fetcher) Figures() Figures {
 	f, now := Figures{Received: r.Received, Skipped: r.skipped, Gap: r.gap}, r.Now().Wall
 	for _, x := range r.sessions {
-		if since := now - x.syncedAt; len(x.resting) > 0 && since > currentFor.Milliseconds() {
+		if since := now - x.syncedAt; len(x.resting) > 0 && since > CurrentFor.Milliseconds() {
 			f.LagMillis = max(f.LagMillis, since)
 		}
 	}

@@ -38,6 +38,7 @@ type Config struct {
 	Trail       *audit.Trail
 	Keys        *objstore.Keyring // encrypt the stored secrets
 
+	Erasures     func() Erasures
 	Coordinators *coordinators.Set
 	Store        shard.Config // of @mirrors
 

@@ -38,11 +38,12 @@ type Host struct {
 	Coroutines   *task.Group // on serial
 	requests     *mem.Budget
 	Closed       atomic.Bool
+	Erased       *ErasedIndex
 }
 
 // New adds two queues to c.Work.
 func New(c Config) *Host {
-	s := &Host{Config: c, requests: mem.NewBudget(maxRequests)}
+	s := &Host{Config: c, requests: mem.NewBudget(maxRequests), Erased: newErasedIndex(c.Image)}
 	s.Serial = c.Work.NewQueue("mirror", 1, math.MaxInt32)
 	s.Pool = c.Work.NewDetachedQueue("mirror data", min(runtime.GOMAXPROCS(0), 16), math.MaxInt32)
 	s.Coroutines = s.Serial.NewGroup()

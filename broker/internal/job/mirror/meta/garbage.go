@@ -14,7 +14,7 @@ import (
 const collectEvery = 5 * time.Second // while items of deleted topics exist
 
 // topicTables have keys that begin with a topic's id, except for LinksTable.
-var topicTables = []string{HoldsTable, GapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.LostTailTable, coord.OverridesTable, LinksTable}
+var topicTables = []string{HoldsTable, FollowersTable, GapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.LostTailTable, coord.OverridesTable, LinksTable}
 
 type itemKey struct{ table, key string }
 

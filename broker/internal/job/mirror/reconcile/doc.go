@@ -3,6 +3,7 @@
 //
 // A running mirror follows the source's topics, settings and rights, and the offsets that no cut covers.
 // While the cuts cover all topics, a round follows only the changes of the metadata (changes.go).
+// Erasures are followed beside the rounds (erasures.go).
 // Delay topics get empty twins in place of copies (delay_topics.go).
 //
 // A planned promotion seals the source, drains it and waits for its last cut. Once it can no longer be

@@ -11,7 +11,11 @@ import (
 )
 
 // holder returns the name by which a source knows a mirror of this cluster.
-func (r *round) holder(mirror string) string { return fmt.Sprintf("%s@%.8s", mirror, r.Cluster) }
+func (r *round) holder(mirror string) string { return holderName(mirror, r.Cluster) }
+
+func holderName(mirror string, cluster wire.UUID) string {
+	return fmt.Sprintf("%s@%.8s", mirror, cluster)
+}
 
 func (r *round) hold(co *task.Coro, source wire.TopicID, offsets []wire.Offset) error {
 	if r.FromKafka() { // it has no holds

@@ -130,7 +130,7 @@ func (r *round) drainSource(co *task.Coro) error {
 		r.drainDelayTopics, r.sealSource, r.observe, r.awaitDrained,
 		r.listSource, r.syncTopics, r.syncDelayTopics, r.drainDelayTopics, r.observe, r.awaitDrained, // what the source has added meanwhile
 		r.unlessHeld(&r.reconciler.delaysHeldAt, r.checkDelays), r.awaitDrainedCut, r.unlessHeld(&r.reconciler.groupsHeldAt, r.syncGroups),
-		r.awaitNewHandlerTopics, r.copier().Sync, r.releaseHolds,
+		r.awaitNewHandlerTopics, r.copier().Sync, r.reconciler.erasures.sync, r.releaseHolds,
 	)
 }
 

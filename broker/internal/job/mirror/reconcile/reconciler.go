@@ -37,6 +37,7 @@ type Reconciler struct {
 	void                       voidTopics
 	weakened                   map[wire.TopicID]string // copies that lack a protection of their source
 	changes                    changeTracker
+	erasures                   erasureFollower
 	cleared                    int                                // topics; see clearUncopiedOffsets
 	delayTopics                map[wire.TopicID]*sourceDelayTopic // by their ids in the source
 	began                      time.Duration                      // its first round
@@ -81,7 +82,7 @@ func newDryRun(s *host.Host, rec meta.Record) *round {
 // New returns one that does nothing until Tick.
 func New(in *upstream.Instance) *Reconciler {
 	return &Reconciler{
-		in: in, weakened: map[wire.TopicID]string{}, void: voidTopics{},
+		in: in, erasures: erasureFollower{Instance: in}, weakened: map[wire.TopicID]string{}, void: voidTopics{},
 		delayTopics: map[wire.TopicID]*sourceDelayTopic{}, unsealed: map[string]bool{},
 	}
 }
@@ -111,6 +112,7 @@ func (r *round) copier() access.Copier {
 // Tick starts a round if one is due.
 func (m *Reconciler) Tick() {
 	r, now := m.in, m.in.Now().Mono
+	m.erasures.tick()
 	if m.busy || now < m.dueAt {
 		return
 	}
@@ -134,6 +136,7 @@ func (m *Reconciler) Tick() {
 		case x.refresh:
 			m.refreshAt = now + refreshEvery
 		}
+		m.Problem = cmp.Or(m.Problem, m.erasures.problem)
 	})
 }
 
@@ -166,7 +169,7 @@ func (r *round) run(co *task.Coro) error {
 		return co.Steps(r.Confirm, r.giveBackDelays, r.voidDelays, r.observe, r.promote)
 	case meta.Deleting:
 		return co.Steps(r.Confirm, r.giveBackDelays, r.voidDelays, r.observe, r.reopenDelayTopics, r.promoteTopics,
-			r.tolerate(r.releaseHolds), r.Confirm, r.forget)
+			r.tolerate(r.releaseHolds), r.tolerate(r.reconciler.erasures.sync), r.Confirm, r.forget)
 	}
 	return nil
 }

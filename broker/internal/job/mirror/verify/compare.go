@@ -161,7 +161,7 @@ func (c *comparison) readKafka(conn *kafkasource.Conn, epoch wire.Epoch) error {
 	return c.source.read(converter.Data, []wire.AbortedTxn{{Producer: kafkasource.AbortedProducer, Last: math.MaxInt64}}, c.from)
 }
 
-func (c *comparison) compare(*task.Coro) error {
+func (c *comparison) compare(co *task.Coro) error {
 	p, config := &c.page, c.link.Topic.Config
 	cleanup := mirrorcheck.Cleanup{Compacts: config.Cleanup.Compacts(), Start: c.copied.start, Expired: math.MinInt64}
 	if config.Cleanup.Deletes() && config.RetentionBytes > 0 {
@@ -182,6 +182,12 @@ func (c *comparison) compare(*task.Coro) error {
 	case c.from < c.source.start:
 		p.Next = c.source.start
 	default:
+		if c.source.Differs(c.copied.Records) {
+			var err error
+			if cleanup.Erased, err = c.erased(co); err != nil {
+				return err
+			}
+		}
 		p.Compare(c.source.Records, c.copied.Records, cleanup)
 	}
 	return nil

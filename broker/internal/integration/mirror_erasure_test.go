@@ -1,0 +1,374 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/sim/disksearch"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
+	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
+)
+
+// eraseValue starts to erase the records of orders that have a text.
+func (s *site) eraseValue(text string) (id string) {
+	s.t.Helper()
+	match := func(r *client.FoundRecord) (bool, error) { return bytes.Contains(r.Value, []byte(text)), nil }
+	plan := value(s.Operator().PlanErasure(s.ctx, client.ErasureQuery{Topics: []string{"orders"}, Match: match}))(s)
+	return value(plan.Erase(s.ctx, client.ErasureOptions{Reference: "ticket 7", Urgent: true}))(s)
+}
+
+// wantReceipt waits for an erasure's state, and for a statement that contains some texts.
+func (s *site) wantReceipt(id string, state wire.ErasureState, texts ...string) {
+	s.t.Helper()
+	var e wire.Erasure
+	var err error
+	for range 120 {
+		e, err = s.Operator().DescribeErasure(s.ctx, id)
+		for _, statement := range e.Statements {
+			found := e.State == state
+			for _, text := range texts {
+				found = found && strings.Contains(fmt.Sprint(statement), text)
+			}
+			if found {
+				return
+			}
+		}
+		time.Sleep(500 * time.Millisecond)
+	}
+	s.t.Fatalf("the receipt is %+v (%v), want %v with %q", e, err, state, texts)
+}
+
+// confirms waits as `erasure create --wait` does.
+func (s *site) confirms(id string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
+	defer cancel()
+	if e, err := s.Operator().AwaitErasure(ctx, id, nil); err != nil || e.State != wire.ErasureConfirmed {
+		s.t.Fatalf("the receipt is %+v (%v)", e, err)
+	}
+}
+
+func (s *site) wantOnDisk(text string, want bool) {
+	s.t.Helper()
+	var files []string
+	for n := range s.addrs {
+		files = append(files, disksearch.Holders(s.Disk(n+1), text)...)
+	}
+	if len(files) > 0 != want {
+		s.t.Fatalf("the files with %q are %q, want some: %t", text, files, want)
+	}
+}
+
+// mirroredPerson gives b a mirror of three records, of which the second is to be erased.
+func mirroredPerson(a, b *site) {
+	a.must(a.write("orders", "one Mallory two"))
+	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+	b.settle("dr")
+	b.wantOnDisk("Mallory", true)
+}
+
+func TestMirrorErasesAndConfirms(t *testing.T) {
+	twoSites(t, 3, func(a, b *site) {
+		mirroredPerson(a, b)
+		b.Kill(3)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "node 3")
+		b.Restart()
+		a.confirms(id)
+		b.wantOnDisk("Mallory", false)
+		b.holds("orders", "0:one 2:two")
+		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@", "1 records")
+		e := value(b.Operator().ListErasures(b.ctx))(b)[0]
+		b.want("the standby's erasure", []any{e.ID == id, e.Reference, e.Records, e.State}, "[true ticket 7 1 confirmed]")
+
+		time.Sleep(10 * time.Second)
+		before := []int64{a.Broker(1).Image().TableVersion("erasure-notes"), b.Broker(1).Image().TableVersion("erasures")}
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		time.Sleep(time.Minute)
+		a.want("a finished erasure's versions", []int64{a.Broker(1).Image().TableVersion("erasure-notes"), b.Broker(1).Image().TableVersion("erasures")}, before)
+	})
+}
+
+func TestMirrorErasesAfterAnAbsence(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			mirroredPerson(a, b)
+			if paused {
+				b.must(b.PauseMirror(b.ctx, "dr"))
+			} else {
+				b.Kill(1)
+			}
+			a.must(a.write("orders", "three Mallory"))
+			first, last := a.eraseValue("Mallory"), a.eraseValue("two") // the copy's last batch is emptied
+			time.Sleep(time.Minute)
+			a.wantReceipt(first, wire.ErasureUnconfirmed, "mirror dr@")
+			if paused {
+				b.wantOnDisk("Mallory", false)
+				b.must(b.ResumeMirror(b.ctx, "dr"))
+			}
+			b.Restart()
+			a.confirms(first)
+			a.confirms(last)
+			b.wantOnDisk("Mallory", false)
+			b.settle("dr")
+			b.holds("orders", "0:one 3:three")
+		})
+	}
+}
+
+func TestMirrorOfAMirrorErases(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		c := newSite(a.t, a.Net, vfs.NewMemFS(1), "c", 1)
+		mirroredPerson(a, b)
+		c.must(c.CreateMirror(c.ctx, b.spec("next")))
+		c.settle("next")
+		c.Kill(1)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "mirror next@")
+		c.Restart()
+		a.confirms(id)
+		c.wantOnDisk("Mallory", false)
+	})
+}
+
+func TestMirrorErasesCopies(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "bad-Mallory bad-other Mallory other"))
+		a.handle("pay", "orders", client.RetryOrdered, 20*time.Second, true)
+		p := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer p.Close()
+		value(p.ScheduleAll(a.ctx, []client.DelayedRecord{
+			{Record: record("orders", "Mallory-later"), After: time.Hour}, {Record: record("orders", "kept"), After: time.Hour}}))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.wantOnDisk("Mallory-later", true)
+		b.want("a mirrored retry", strings.Contains(b.values(wire.RetryTopic("pay", "orders")), "Mallory"), true)
+		b.want("a mirrored letter", strings.Contains(b.values(wire.DeadLetterTopic("pay")), "Mallory"), true)
+		a.confirms(a.eraseValue("Mallory"))
+		b.wantOnDisk("Mallory", false)
+		b.want("another letter", strings.Contains(b.values(wire.DeadLetterTopic("pay")), "bad-other"), true)
+		b.want("differences", b.differences(), "[]")
+		b.force("dr")
+		b.want("the other delayed record", value(b.ListDelays(b.ctx, "orders", 100))(b).Records != nil, true)
+	})
+}
+
+func TestHoldsWinOverMirroredErasures(t *testing.T) {
+	for _, onSource := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			mirroredPerson(a, b)
+			holder := map[bool]*site{true: a, false: b}[onSource]
+			holder.set("orders", "hold", "on")
+			id := a.eraseValue("Mallory")
+			time.Sleep(time.Minute)
+			a.wantReceipt(id, wire.ErasureHeld, "mirror dr@", "hold")
+			b.holds("orders", "0:one 1:Mallory 2:two")
+			b.want("differences", b.differences(), "[]")
+			holder.set("orders", "hold", "off")
+			if onSource {
+				b.set("orders", "hold", "off")
+			}
+			a.wantReceipt(id, wire.ErasureConfirmed)
+			b.wantOnDisk("Mallory", false)
+		})
+	}
+}
+
+func TestReceiptNamesMirrorsThatWillNotConfirm(t *testing.T) {
+	f := func(want string, end func(a, b *site)) {
+		twoSites(t, 1, func(a, b *site) {
+			mirroredPerson(a, b)
+			b.set("orders", "hold", "on")
+			id := a.eraseValue("Mallory")
+			a.wantReceipt(id, wire.ErasureHeld, "mirror dr@")
+			end(a, b)
+			a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", want)
+		})
+	}
+	f("has been promoted", func(_, b *site) { b.force("dr") })
+	f("has been deleted", func(_, b *site) { b.must(b.DeleteMirror(b.ctx, "dr")) })
+	f("deleted here", func(a, b *site) {
+		b.Kill(1)
+		for item := range a.Broker(1).Image().Items("mirror.followers", "") {
+			_, name, _ := strings.Cut(item.Key, "/")
+			a.must(a.DeleteMirror(a.ctx, name))
+		}
+	})
+}
+
+func TestErasureWithAnOldPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
+		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, atLevel6), newSite(t, network, store, "c", 1)
+		a.create("orders", 1)
+		mirroredPerson(a, b)
+		c.must(c.CreateMirror(c.ctx, b.spec("next")))
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "feature level 7")
+		b.want("differences", b.differences(), "[]")
+		c.settle("next")
+
+		b.must(b.submit(coord.RaiseLevel{Level: 7}))
+		a.wantReceipt(id, wire.ErasureConfirmed)
+		c.wantOnDisk("Mallory", false)
+	})
+}
+
+func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
+	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
+	logins := func(c *broker.Config, _ *broker.Env) {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+	}
+	synctest.Test(t, func(t *testing.T) {
+		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
+		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
+		orders := a.create("orders", 1)
+		a.must(a.write("orders", "one Mallory"))
+		for _, name := range []string{"dr", "stranger"} {
+			a.must(a.CreateUser(a.ctx, wire.User{Name: name}, "secret"))
+		}
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead}))
+		spec := a.spec("dr")
+		spec.Groups, spec.Access = nil, wire.MirrorAccess{User: "dr", Password: "secret"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		a.confirms(a.eraseValue("Mallory"))
+		b.wantOnDisk("Mallory", false)
+
+		conn := value(rpc.Dial(a.ctx, network, a.addrs[0], rpc.DialOptions{Credentials: &wire.Credentials{User: "stranger", Password: "secret"}}))(a)
+		defer conn.Close()
+		for _, action := range []uint8{wire.MirrorErasuresSync, wire.MirrorErasuresSync, wire.MirrorErasuresLookup} {
+			var resp wire.MirrorErasuresResponse
+			req := &wire.MirrorErasuresRequest{Action: action, Mirror: "x@y", Topics: []wire.TopicID{orders}, ID: wire.PartitionID{Topic: orders}, To: 9}
+			a.must(conn.Do(a.ctx, req, &resp))
+			a.want("what a user without rights learns", len(resp.Erasures)+len(resp.Records), 0)
+		}
+		a.want("registrations", a.Broker(1).Image().TableLen("mirror.followers"), 1)
+	})
+}
+
+func TestPromotedStandbyFinishesAnErasure(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		mirroredPerson(a, b)
+		b.set("orders", "hold", "on")
+		id := a.eraseValue("Mallory")
+		b.wantReceipt(id, wire.ErasureUnconfirmed, "1 records", "hold")
+		a.Kill(1)
+		b.force("dr")
+		b.set("orders", "hold", "off")
+		b.wantReceipt(id, wire.ErasureConfirmed)
+		b.wantOnDisk("Mallory", false)
+	})
+}
+
+func TestFailbackErasesOnBothSides(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "Oscar"))
+		mirroredPerson(a, b)
+		b.force("dr")
+		a.must(a.write("orders", "void Mallory"))
+		time.Sleep(time.Millisecond)
+		b.must(b.write("orders", "own")) // at the offset of the last, with another append time
+		first := a.eraseValue("Mallory")
+		a.wantReceipt(first, wire.ErasureRemains, "promoted")
+		second := b.eraseValue("Oscar")
+		b.confirms(second)
+		b.holds("orders", "1:one 2:Mallory 3:two 5:own")
+
+		back := b.spec("back")
+		back.Failback = true
+		a.must(a.CreateMirror(a.ctx, back))
+		a.wantReceipt(first, wire.ErasureConfirmed, "mirror dr@")
+		a.want("records", value(a.Operator().DescribeErasure(a.ctx, first))(a).Records, 2)
+		b.wantReceipt(second, wire.ErasureRemains, "mirror back@", "quarantine")
+		for _, s := range []*site{a, b} {
+			s.holds("orders", "1:one 3:two 5:own")
+			s.wantOnDisk("Mallory", false)
+			s.wantOnDisk("Oscar", false)
+		}
+	})
+}
+
+// A batch that arrives after the standby has finished with its position must not bring the record.
+func TestLaggingMirrorDropsErasedRecords(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		a.must(a.write("orders", "one Mallory two"))
+		time.Sleep(time.Minute) // past the source's first round of purges
+		match := func(r *client.FoundRecord) (bool, error) { return string(r.Value) == "Mallory", nil }
+		plan := value(a.Operator().PlanErasure(a.ctx, client.ErasureQuery{Topics: []string{"orders"}, Match: match}))(a)
+		id := value(plan.Erase(a.ctx, client.ErasureOptions{}))(a) // it waits for a round of purges
+		b.wantReceipt(id, wire.ErasureUnconfirmed, "1 records")
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		b.settle("dr")
+		a.holds("orders", "0:one 1:Mallory 2:two")
+		b.holds("orders", "0:one 2:two")
+		b.wantOnDisk("Mallory", false)
+		b.want("differences", b.differences(), "[]")
+	}, func(c *broker.Config, _ *broker.Env) { c.PurgeWithin = 4 * time.Hour })
+}
+
+func TestCopyingAfreshBringsNothingBack(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		mirroredPerson(a, b)
+		id := a.eraseValue("Mallory")
+		a.confirms(id)
+		b.drop("orders")
+		b.settle("dr")
+		a.confirms(id)
+		b.holds("orders", "0:one 2:two")
+	})
+}
+
+func TestLaggingMirrorErasesOlderValues(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "cleanup.policy", "compact")
+		p := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer p.Close()
+		put := func(key, text string) {
+			value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte(key), Value: []byte(text)}))(a)
+		}
+		put("k", "older-value")
+		put("l", "other")
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.Kill(1)
+		put("k", "Mallory")
+		id := a.eraseValue("Mallory")
+		time.Sleep(time.Minute)
+		b.Restart()
+		a.confirms(id)
+		b.holds("orders", "1:other")
+		b.wantOnDisk("older-value", false)
+		b.want("differences", b.differences(), "[]")
+	})
+}
+
+func TestVerifyFindsDifferencesBesideErasures(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "flush", "async")
+		mirroredPerson(a, b)
+		a.confirms(a.eraseValue("Mallory"))
+		b.want("differences", b.differences(), "[]")
+		a.must(a.write("orders", "three"))
+		b.settle("dr")
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		value(b.Trim(b.ctx, "orders", 0, 1))(b)
+		b.want("differences", b.differences(), "[orders/0: the copy lacks the record at offset 0]")
+	})
+}
