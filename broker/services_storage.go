@@ -10,11 +10,12 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/objstore"
 	"github.com/teralog/teralog/broker/internal/job/compactor"
 	"github.com/teralog/teralog/broker/internal/job/erasure"
+	"github.com/teralog/teralog/broker/internal/job/erasure/sweeper"
 	"github.com/teralog/teralog/broker/internal/job/indexer"
 	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
-	"github.com/teralog/teralog/broker/internal/listener/sweeper"
+	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -60,7 +61,10 @@ func (b *Broker) erasureService() (service, error) {
 	s.Reporters = append(s.Reporters, export.ErasureStatements)
 	s.Appending = b.mirrors.Erased.Appending
 	b.erasures = s
-	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: func(ctx context.Context) { sweeper.Run(ctx, s) }}, nil
+	sweep := func(ctx context.Context) {
+		sweeper.Run(ctx, s, relay.Addr(b.node.ID()), relay.Relay{Node: b.node, Peers: b.node.Net()}.OwnDialer())
+	}
+	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: sweep}, nil
 }
 
 // indexService builds the key indexes of the local replicas.

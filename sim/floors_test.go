@@ -51,7 +51,7 @@ func TestFloors(t *testing.T) {
 // Appends and redrives over HTTP, and the search for copies of erased records, use the client, so that they need no second implementation.
 func TestOnlyActionsUseTheClient(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.test() || !within(s.pkg, "broker") || s.pkg == "broker/internal/listener/actions" || s.pkg == "broker/internal/listener/sweeper" {
+		if s.test() || !within(s.pkg, "broker") || s.pkg == "broker/internal/listener/actions" || s.pkg == "broker/internal/job/erasure/sweeper" {
 			continue
 		}
 		for _, spec := range s.Imports {

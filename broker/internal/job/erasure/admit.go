@@ -154,11 +154,15 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 		if !slices.Contains(req.Topics, t.Name) && (!slices.Contains(copies, t) || checkTopics(image, []string{t.Name}) != nil) {
 			return nil, invalid("%s is not among the topics of the erasure", t.Name)
 		}
-		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name, PurgeTo: purge.Trimmed(image, p.ID)} // the search has not seen those
+		like := erased.Part{Erasure: req.ID, Partition: p.ID, Topic: t.Name}
+		if trimmed := like; purge.Trimmed(image, p.ID) > 0 { // the search has not seen those; mirrors do not get this part
+			trimmed.PurgeTo = purge.Trimmed(image, p.ID)
+			parts = append(parts, trimmed)
+		}
 		if t.Config.Cleanup.Compacts() {                                                                          // a follower may have values that the search has not seen
 			like.CompactTo = max(p.End, 0)
 		}
-		if len(p.Records) > 0 || like.CompactTo > 0 || like.PurgeTo > 0 {
+		if len(p.Records) > 0 || like.CompactTo > 0 {
 			parts = append(parts, erased.NewParts(like, wire.SortErased(p.Records))...)
 		}
 	}

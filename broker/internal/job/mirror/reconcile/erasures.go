@@ -363,7 +363,7 @@ func (f *erasureFollower) reached(co *task.Coro) time.Duration {
 	asked := f.Now().Mono
 	status := Gather(co, f.Host, f.Image(), f.Record)
 	lags := []int64{0}
-	if status.Cut.Error == checkpoint.ErrUnreported.Error() {
+	if status.Cut.Time == 0 && status.Cut.Error != "" { // such as a checkpointer that has not responded
 		return -1
 	}
 	if len(status.Cut.Topics) > 0 {

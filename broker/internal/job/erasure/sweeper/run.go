@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
-	"github.com/teralog/teralog/broker/internal/listener/relay"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
@@ -26,8 +25,9 @@ const (
 	settleTime = 2 * queue.MaxCacheAge
 )
 
-// Run searches while this broker is the controller, until ctx ends.
-func Run(ctx context.Context, s *erasure.Service) {
+// Run searches while this broker is the controller, until ctx ends. dialer reaches it at addr, with its own rights.
+func Run(ctx context.Context, s *erasure.Service, addr string, dialer wire.Dialer) {
+	o := client.Options{Servers: []string{addr}, Dialer: dialer, Name: "erasure"}
 	var retry <-chan time.Time
 	for {
 		select {
@@ -43,20 +43,19 @@ func Run(ctx context.Context, s *erasure.Service) {
 		if slices.ContainsFunc(due, func(h erased.Header) bool { return h.Phase == erased.Sweeping }) {
 			task.Sleep(ctx, settleTime)
 		}
-		if len(due) == 0 || sweepSome(ctx, s, due) == nil {
+		if len(due) == 0 || sweepSome(ctx, s, o, due) == nil {
 			continue
 		}
 		for i := 0; i < len(due) && len(due) > 1; i++ { // so that one erasure's trouble holds up no other
-			_ = sweepSome(ctx, s, due[i:i+1])
+			_ = sweepSome(ctx, s, o, due[i:i+1])
 		}
 		task.Sleep(ctx, sweepRetry)
 	}
 }
 
 // sweepSome does one search for several erasures, and stores its outcome. The failure of one alone goes into its receipt.
-func sweepSome(ctx context.Context, s *erasure.Service, headers []erased.Header) error {
-	dialer := relay.Relay{Node: s.Node, Peers: s.Node.Net()}.OwnDialer()
-	c, err := client.New(client.Options{Servers: []string{relay.Addr(s.Node.ID())}, Dialer: dialer, Name: "erasure"})
+func sweepSome(ctx context.Context, s *erasure.Service, o client.Options, headers []erased.Header) error {
+	c, err := client.New(o)
 	if err != nil {
 		return err
 	}
