@@ -15,7 +15,8 @@ import (
 // An adminErasure is one that a site has accepted.
 //
 // The search for retries and letters uses the Go client, which cannot run in the simulator.
-// So only records without such copies are erased, and that statement of a receipt is ignored.
+// So only records without such copies are erased, and the statements that wait for that search are ignored:
+// its own, and those between a mirror and its source. Each site is checked by its own receipt instead.
 type adminErasure struct {
 	id      string
 	site    *cluster
@@ -37,7 +38,7 @@ func (a *admin) erase(site *cluster, name string) bool {
 	for n := 0; n < 4 && len(candidates) > 0; n++ {
 		r := candidates[len(candidates)-1-a.Rand("admin").IntN(len(candidates))/(1+9*(n%2))] // every other one is recent
 		id := wire.PartitionID{Topic: t.ID, Partition: r.partition}
-		if position, found := site.newClient().locate(id, r); found {
+		if position, found := site.newClient().locate(id, r); found && !slices.Contains(e.records, r) {
 			e.records = append(e.records, r)
 			_, end := site.newClient().bounds(id)
 			req.Partitions = append(req.Partitions, wire.ErasedPartition{ID: id, End: end, Records: []wire.ErasedRecord{position}})
@@ -56,7 +57,7 @@ func (a *admin) erase(site *cluster, name string) bool {
 	}
 	a.erasures = append(a.erasures, e)
 	if a.OneIn("admin", 2) && !t.Config.Held() {
-		a.until(func() string { return a.checkErasure(e) })
+		a.until(func() string { return a.checkErasure(e, site, false) })
 	}
 	return true
 }
@@ -80,38 +81,37 @@ func (cl *client) locate(id wire.PartitionID, r *owedRecord) (position wire.Eras
 	return position, found
 }
 
-// checkErasure returns what a receipt waits for. If that is nothing, it searches the files.
-func (a *admin) checkErasure(e *adminErasure) (pending string) {
+// checkErasure returns what a site's receipt waits for. If that is nothing, it searches the site's files.
+func (a *admin) checkErasure(e *adminErasure, site *cluster, final bool) (pending string) {
 	resp := new(wire.ErasureResponse)
-	if e.site.expect(e.site.newClient().ask(&wire.ErasureRequest{ID: e.id}, resp)); len(resp.Erasures) != 1 {
-		a.Violate("the erasure %s has no receipt", e.id)
+	site.expect(site.newClient().ask(&wire.ErasureRequest{ID: e.id}, resp))
+	if len(resp.Erasures) == 0 || resp.Erasures[0].Records < int64(len(e.records)) { // no mirror has brought it
+		if site == e.site {
+			a.Violate("the erasure %s has the receipts %v", e.id, resp.Erasures)
+		}
 		return ""
 	}
-	sites, named := []*cluster{e.site}, []string{}
+	var named []string
 	for _, s := range resp.Erasures[0].Statements {
 		switch {
-		case s.Subject == "copies":
+		case s.Subject == "copies" || strings.Contains(s.Subject, "mirror") || strings.Contains(s.Subject, "source"):
 		case s.State >= wire.ErasureHeld:
 			a.helpErasure(e)
-			return fmt.Sprintf("the erasure %s of %s is %v: %s: %s", e.id, e.topic.Name, s.State, s.Subject, s.Detail)
+			return fmt.Sprintf("the erasure %s of %s is %v%s: %s: %s", e.id, e.topic.Name, s.State, a.where(site), s.Subject, s.Detail)
 		case s.State == wire.ErasureRemains:
 			named = append(named, s.Subject)
-		case strings.HasPrefix(s.Subject, "mirror"):
-			sites = a.sites()
 		}
 	}
-	for _, site := range sites {
-		a.searchSite(site, e, named)
-	}
+	a.searchSite(site, e, named)
 	for _, r := range e.records {
-		r.erased = true
+		r.erased = r.erased || final && site == a.active
 		for _, b := range a.backups {
-			if b.site == e.site && r.number < len(b.ledger.records) {
+			if b.site == site && r.number < len(b.ledger.records) {
 				b.ledger.records[r.number].erased = true
 			}
 		}
 	}
-	a.Count("erasure checked")
+	a.Count("erasure checked" + a.where(site))
 	return ""
 }
 
@@ -153,8 +153,10 @@ func (a *admin) searchSite(site *cluster, e *adminErasure, named []string) {
 
 func (a *admin) unconfirmedErasure() string {
 	for _, e := range a.erasures {
-		if pending := a.checkErasure(e); pending != "" {
-			return pending
+		for _, site := range a.sites() {
+			if pending := a.checkErasure(e, site, true); pending != "" {
+				return pending
+			}
 		}
 	}
 	return ""

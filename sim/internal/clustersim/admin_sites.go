@@ -275,7 +275,7 @@ func (a *admin) restoreTopic(site *cluster, name string) bool {
 	b, copyName := a.backups[i], fmt.Sprint("restored-", a.Steps)
 	a.runJob(site, backupapi.Request{Action: backupapi.Restore, ID: b.id, Topics: map[string]string{name: copyName}})
 	for _, r := range a.ledger.records[:len(b.ledger.records)] {
-		r.restored = r.restored || r.topic == name && !r.erased
+		r.restored = r.restored || r.topic == name && !b.ledger.records[r.number].erased
 	}
 	if !b.sealed[name] {
 		a.checkWrite(site, copyName)
