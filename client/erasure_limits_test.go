@@ -94,7 +94,7 @@ func TestErasureFollowsItsTopicIntoTheTrash(t *testing.T) {
 		r.deleteTopic("t")
 		r.awaitErasure(id, wire.ErasureConfirmed)
 		r.wantHolders(0)
-	}, "trash.period=3d")
+	}, "trash.period=3d", "cleanup.policy=compact")
 }
 
 func TestReceiptNamesLettersInTheTrash(t *testing.T) {

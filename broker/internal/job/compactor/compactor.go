@@ -97,11 +97,13 @@ func (c *Compactor) Close() {
 	}
 }
 
-// settings returns the settings of p's topic, or nil if it is not compacted or is on hold. A
-// repair can need one more pass all the same.
+// settings returns the settings of p's topic, or nil if it is not compacted, on hold or in the trash. A
+// repair can need one more pass all the same, and so can an erasure in the trash.
 func (c *Compactor) settings(p *repl.Partition) *coord.TopicConfig {
 	switch t := c.Image().TopicByID(p.ID().Topic); {
-	case t == nil || t.Trashed() || !t.Config.Cleanup.Compacts() && p.WantedCompaction() < 0:
+	case t == nil || !t.Config.Cleanup.Compacts() && p.WantedCompaction() < 0:
+		return nil
+	case t.Trashed() && max(p.WantedCompaction(), c.requests.target(p)) <= p.View().Log.Cleaned():
 		return nil
 	case held(&t.Config) && p.WantedCompaction() < 0:
 		return nil
