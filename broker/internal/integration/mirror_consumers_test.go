@@ -162,10 +162,11 @@ func TestUnreadableHandlerTopicsAreLeftOut(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	synctest.Test(t, func(t *testing.T) {
 		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
-		a := newSite(t, network, store, "a", 1, func(c *broker.Config, _ *broker.Env) {
+		logins := func(c *broker.Config, _ *broker.Env) {
 			c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
-		})
-		b := newSite(t, network, store, "b", 1)
+		}
+		a := newSite(t, network, store, "a", 1, logins)
+		b := newSite(t, network, store, "b", 1, logins)
 		grant := func(op wire.Op, kind wire.ResourceType, name string) {
 			a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: kind, Name: name, Op: op}))
 		}

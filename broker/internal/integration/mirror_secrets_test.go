@@ -33,7 +33,7 @@ func TestStoredSecretsAreEncrypted(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
-		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, keys)
+		a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, keys, logins)
 		restartWith := func(keys string) {
 			file.Store(keys)
 			b.Stop(1)

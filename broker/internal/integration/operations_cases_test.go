@@ -440,6 +440,10 @@ func operationCases(x *subject) map[string]operationCase {
 			viaKafka[p.DeleteRecordsResponse](p.DeleteRecords,
 				&p.DeleteRecordsRequest{Topics: kafkaTopic(name, p.PartitionOffset{Offset: -1})}),
 		}},
+		"erasure.list":        {requests: []any{&wire.ErasureRequest{}}},
+		"erasure.plan":        {requests: []any{&wire.ErasureRequest{Action: wire.ErasurePlan, Topics: []string{name}}}},
+		"erasure.check":       {requests: []any{&wire.ErasureRequest{Action: wire.ErasureCheck, Partitions: []wire.ErasedPartition{{ID: id}}}}},
+		"erasure.create":      {requests: []any{&wire.ErasureRequest{Action: wire.ErasureAdd, ID: fmt.Sprintf("20260101-000000-%06d", uint64(x.id)%1e6), Topics: []string{name}}}},
 		"topic.compact":       {requests: []any{&wire.CompactRequest{ID: id, Target: -1}}},
 		"topic.purge-trimmed": {requests: []any{&wire.PurgeRequest{ID: id, Before: -1}}},
 		"cluster.locate": {requests: []any{

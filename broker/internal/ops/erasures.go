@@ -12,7 +12,7 @@ import (
 func erasures(s *Services) *erasure.Service { return s.Erasures }
 
 var erasureOps = []*Operation{
-	{Name: "erasure.list", Needs: Rights{Topic: describe}, Note: "on each topic of an erasure; others are left out. The names of backups need `describe` on the cluster", Level: feature.Erasures, subject: "an erasure",
+	{Name: "erasure.list", Open: true, Note: "erasures with a topic without `describe` are left out. The names of backups need `describe` on the cluster", Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).List), actions: []any{wire.ErasureList}, check: on(checkListErasures)},
 	{Name: "erasure.plan", Needs: Rights{Topic: read}, Level: feature.Erasures, subject: "an erasure",
 		native: via(erasures, (*erasure.Service).Plan), actions: []any{wire.ErasurePlan}, check: on(needErasedTopics)},
