@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/disksearch"
@@ -255,6 +257,12 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 			a.must(conn.Do(a.ctx, req, &resp))
 			a.want("what a user without rights learns", len(resp.Erasures)+len(resp.Records), 0)
 		}
+
+		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "stranger", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead}))
+		registered := slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))
+		_, name, _ := meta.ReadFollower(registered[0])
+		req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: name, Topics: []wire.TopicID{orders}}
+		a.fails(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)), "another user has registered")
 		a.want("registrations", a.Broker(1).Image().TableLen("mirror.followers"), 1)
 	})
 }

@@ -159,7 +159,7 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 			trimmed.PurgeTo = purge.Trimmed(image, p.ID)
 			parts = append(parts, trimmed)
 		}
-		if t.Config.Cleanup.Compacts() {                                                                          // a follower may have values that the search has not seen
+		if t.Config.Cleanup.Compacts() { // a follower may have values that the search has not seen
 			like.CompactTo = max(p.End, 0)
 		}
 		if len(p.Records) > 0 || like.CompactTo > 0 {

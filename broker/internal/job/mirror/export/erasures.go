@@ -48,7 +48,7 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 			if err := checkHolder(req.Mirror); err != nil {
 				return err
 			}
-			f := follower{image: image, name: req.Mirror, record: req.Record, role: min(req.Role, wire.FollowerTooOld), topics: map[wire.TopicID]bool{}}
+			f := follower{image: image, name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld), topics: map[wire.TopicID]bool{}}
 			for _, id := range req.Topics {
 				if readable(id) {
 					f.topics[id] = true
@@ -81,6 +81,7 @@ func erasuresVersion(image *coord.Image) int64 {
 type follower struct {
 	image  *coord.Image
 	name   string
+	who    *admission.Caller
 	record int64
 	role   wire.FollowerRole
 	topics map[wire.TopicID]bool
@@ -93,7 +94,10 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 	versions, others := map[wire.TopicID]int64{}, map[wire.TopicID]int{}
 	for item := range f.image.Items(meta.FollowersTable, "") {
 		id, name, role := meta.ReadFollower(item)
+		const userAt = 9 // after the role and the record
 		switch {
+		case name == f.name && string(item.Value[userAt:]) != f.who.Principal && !f.who.Superuser: // or any reader could confirm in its name
+			return nil, wire.Errorf(wire.CodeDenied, "another user has registered mirror %s; run `teralog mirror delete %[1]s` in its source first", name)
 		case name == f.name && role != f.role && f.record < wire.NewReader(item.Value[1:]).I64():
 			return nil, host.Invalid("a later request of mirror %s has changed its role", name)
 		case name == f.name && f.topics[id]:
@@ -114,7 +118,7 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 			return nil, tooManyMirrors(f.image.TopicByID(id))
 		}
 		if added[id] || changed[id] {
-			ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + f.name, Value: wire.Append64([]byte{byte(f.role)}, f.record),
+			ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + f.name, Value: append(wire.Append64([]byte{byte(f.role)}, f.record), f.who.Principal...),
 				Expect: cmp.Or(versions[id], coord.Absent)})
 		}
 	}

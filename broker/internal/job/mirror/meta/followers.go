@@ -9,7 +9,7 @@ import (
 
 // FollowersTable holds, on a source, the role and version of other clusters' mirrors by "topic id/mirror@cluster".
 //
-//	| role u8 | the version of the mirror's record when it took that role i64 |
+//	| role u8 | the version of the mirror's record when it took that role i64 | its user |
 const FollowersTable = "mirror.followers"
 
 // SourceSubject is that of the statement with which a standby's receipt waits for its source.
