@@ -166,7 +166,7 @@ func (w *replicaWorker) check(co *task.Coro, image *coord.Image, j job) (hasReco
 	if len(all) > 0 && v.End < w.reachable(image, j.replica, all[len(all)-1].Offset+1) { // a response with them may be on its way
 		return false, errors.New("the replica has not caught up")
 	}
-	if len(v.Log.Damage()) > 0 { // so may a repair
+	if slices.ContainsFunc(v.Log.Damage(), func(d storage.CorruptRange) bool { return d.To > v.Log.Start() }) { // so may a repair
 		return false, errors.New("the replica has damage that is not repaired")
 	}
 	rest, err := w.find(co, j.replica, all)
