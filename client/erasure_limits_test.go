@@ -86,6 +86,7 @@ func TestErasurePurgesWhatWasTrimmed(t *testing.T) {
 }
 
 func TestErasureFollowsItsTopicIntoTheTrash(t *testing.T) {
+	testenv.Medium(t)
 	withOneBroker(t, func(r *logRig) {
 		_, err := r.p.ScheduleAll(r.t.Context(), []client.DelayedRecord{{Record: hidden("a"), After: time.Second}, {Record: numbered(0, 10), After: 5 * time.Hour}})
 		r.ok(err)
@@ -98,6 +99,7 @@ func TestErasureFollowsItsTopicIntoTheTrash(t *testing.T) {
 }
 
 func TestReceiptNamesLettersInTheTrash(t *testing.T) {
+	testenv.Medium(t)
 	withOneBroker(t, func(r *logRig) {
 		r.put(hidden("a"))
 		r.failAll()
@@ -113,6 +115,7 @@ func TestReceiptNamesLettersInTheTrash(t *testing.T) {
 }
 
 func TestErasureWaitsForAHoldOnLetters(t *testing.T) {
+	testenv.Medium(t)
 	withOneBroker(t, func(r *logRig) {
 		r.put(hidden("a"))
 		r.failAll()
@@ -127,6 +130,7 @@ func TestErasureWaitsForAHoldOnLetters(t *testing.T) {
 }
 
 func TestErasureSparesTheLetterOfAnEarlierTopic(t *testing.T) {
+	testenv.Medium(t)
 	withOneBroker(t, func(r *logRig) {
 		other, mine := numbered(0, 10), hidden("a")
 		mine.Time = other.Time
@@ -144,6 +148,7 @@ func TestErasureSparesTheLetterOfAnEarlierTopic(t *testing.T) {
 }
 
 func TestErasureRefusesTheLetterOfALostPartition(t *testing.T) {
+	testenv.Medium(t)
 	withOneBroker(t, func(r *logRig) {
 		ctx, record := r.t.Context(), hidden("a")
 		r.ok(r.c.AddPartitions(ctx, "t", 2, false))

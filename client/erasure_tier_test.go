@@ -15,6 +15,7 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/disksearch"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
@@ -113,6 +114,7 @@ func TestTieredErasure(t *testing.T) {
 }
 
 func TestTieredErasureOfEncryptedObjects(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		store := vfs.NewMemFS(1)
 		r := newLogRig(t, 1, tierOn(store), func(c *broker.Config, env *broker.Env) {
@@ -132,6 +134,7 @@ func TestTieredErasureOfEncryptedObjects(t *testing.T) {
 
 // The store fails from each of the erasure's operations on, and then the broker dies.
 func TestTieredErasureSurvivesCrashes(t *testing.T) {
+	testenv.Medium(t)
 	for ops := 1; ops < 120; ops += 13 {
 		synctest.Test(t, func(t *testing.T) {
 			r, store := newTierRig(t, 1)
@@ -150,6 +153,7 @@ func TestTieredErasureSurvivesCrashes(t *testing.T) {
 }
 
 func TestTieredErasureSurvivesDeposedLeader(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 3)
 		stalled, resume := stallRewrite(store)
@@ -168,6 +172,7 @@ func TestTieredErasureSurvivesDeposedLeader(t *testing.T) {
 }
 
 func TestTieredErasureReportsTroubleAndYieldsToHold(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1)
 		r.putTieredSecrets()
@@ -193,6 +198,7 @@ func TestTieredErasureReportsTroubleAndYieldsToHold(t *testing.T) {
 }
 
 func TestErasureWhileTieringIsTurnedOn(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		store := vfs.NewMemFS(1)
 		r := newLogRig(t, 1, tierOn(store), purgeWithin(2*time.Minute))
@@ -209,6 +215,7 @@ func TestErasureWhileTieringIsTurnedOn(t *testing.T) {
 }
 
 func TestErasureNamesAnotherClustersObjects(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		old, store := newTierRig(t, 1)
 		old.putTieredSecrets()
@@ -231,6 +238,7 @@ func TestErasureNamesAnotherClustersObjects(t *testing.T) {
 }
 
 func TestErasureAwaitsTheObjectsOfDeletedTopic(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, store := newTierRig(t, 1)
 		r.putTieredSecrets()

@@ -67,7 +67,7 @@ func TestMirrorWithTLSAndLogin(t *testing.T) {
 		"auth=scram", "admin-password-file="+password)
 	source := inproc.Start(t, 1, settings).Nodes[0].Config.TLSListen
 	login := " --tls-server-name localhost --tls-ca " + roots + " --auth-user admin --auth-password-file " + password
-	s := newShell(t)
+	s := newSecuredShell(t)
 	s.run("topic create orders --servers "+source+login, "")
 	s.run("produce orders --servers "+source+login, "one\n")
 	create := "mirror create dr --topics * --source " + source

@@ -14,6 +14,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/disksearch"
 	"github.com/teralog/teralog/sim/testcluster"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
@@ -122,6 +123,7 @@ func TestRestoreAppliesErasure(t *testing.T) {
 }
 
 func TestErasureReachesARestoredCopy(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -134,6 +136,7 @@ func TestErasureReachesARestoredCopy(t *testing.T) {
 }
 
 func TestRestoredClusterKeepsErasure(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -158,6 +161,7 @@ func TestRestoredClusterKeepsErasure(t *testing.T) {
 }
 
 func TestReceiptNamesMissingBackups(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -168,6 +172,7 @@ func TestReceiptNamesMissingBackups(t *testing.T) {
 }
 
 func TestRestoreWithoutErasure(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -190,6 +195,7 @@ func TestRestoreWithoutErasure(t *testing.T) {
 
 // The restored cluster's topic has another id, and its offsets are used again.
 func TestErasureInRestoredTopicReachesItsBackup(t *testing.T) {
+	testenv.Medium(t)
 	for _, whole := range []bool{false, true} {
 		withBackupRig(t, 1, func(r *backupRig) {
 			r.topic("t")
@@ -222,6 +228,7 @@ func TestErasureInRestoredTopicReachesItsBackup(t *testing.T) {
 }
 
 func TestRestoreBringsNoOlderValueBack(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t", "cleanup.policy=compact")
 		must(r.p.Produce(r.ctx, client.Record{Topic: "t", Key: []byte("p"), Value: []byte("an older address")}))
@@ -246,6 +253,7 @@ func TestRestoreBringsNoOlderValueBack(t *testing.T) {
 }
 
 func TestRestoreErasesCopies(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -303,6 +311,7 @@ func TestRestoreErasesCopies(t *testing.T) {
 }
 
 func TestLaterBackupSharesNoErasedRecord(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -344,6 +353,7 @@ func TestLaterBackupSharesNoErasedRecord(t *testing.T) {
 }
 
 func TestErasureDuringBackup(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -365,6 +375,7 @@ func TestErasureDuringBackup(t *testing.T) {
 }
 
 func TestErasureDuringRestore(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -382,6 +393,7 @@ func TestErasureDuringRestore(t *testing.T) {
 }
 
 func TestReceiptWaitsForBackupStore(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 3, func(r *backupRig) {
 		r.topic("t")
 		r.writeAroundPerson()
@@ -413,6 +425,7 @@ func TestReceiptWaitsForBackupStore(t *testing.T) {
 }
 
 func TestStoredErasureIsEncrypted(t *testing.T) {
+	testenv.Medium(t)
 	keys := keysOf("a")
 	withBackupRig(t, 1, func(r *backupRig) {
 		r.topic("t")
@@ -431,6 +444,7 @@ func TestStoredErasureIsEncrypted(t *testing.T) {
 }
 
 func TestRestoredHoldDefersErasure(t *testing.T) {
+	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
 		release := client.TopicChange{Set: settings("hold=off")}
 		r.topic("t", "hold=on")

@@ -104,6 +104,7 @@ func TestMirrorErasesAndConfirms(t *testing.T) {
 }
 
 func TestMirrorErasesAfterAnAbsence(t *testing.T) {
+	testenv.Medium(t)
 	for _, paused := range []bool{false, true} {
 		twoSites(t, 1, func(a, b *site) {
 			mirroredPerson(a, b)
@@ -131,6 +132,7 @@ func TestMirrorErasesAfterAnAbsence(t *testing.T) {
 }
 
 func TestMirrorOfAMirrorErases(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		c := newSite(a.t, a.Net, vfs.NewMemFS(1), "c", 1)
 		mirroredPerson(a, b)
@@ -146,6 +148,7 @@ func TestMirrorOfAMirrorErases(t *testing.T) {
 }
 
 func TestMirrorErasesCopies(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.must(a.write("orders", "bad-Mallory bad-other Mallory other"))
 		a.handle("pay", "orders", client.RetryOrdered, 20*time.Second, true)
@@ -168,6 +171,7 @@ func TestMirrorErasesCopies(t *testing.T) {
 }
 
 func TestHoldsWinOverMirroredErasures(t *testing.T) {
+	testenv.Medium(t)
 	for _, onSource := range []bool{false, true} {
 		twoSites(t, 1, func(a, b *site) {
 			mirroredPerson(a, b)
@@ -189,6 +193,7 @@ func TestHoldsWinOverMirroredErasures(t *testing.T) {
 }
 
 func TestReceiptNamesMirrorsThatWillNotConfirm(t *testing.T) {
+	testenv.Medium(t)
 	f := func(want string, end func(a, b *site)) {
 		twoSites(t, 1, func(a, b *site) {
 			mirroredPerson(a, b)
@@ -211,6 +216,7 @@ func TestReceiptNamesMirrorsThatWillNotConfirm(t *testing.T) {
 }
 
 func TestErasureWithAnOldPeer(t *testing.T) {
+	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
 		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
 		a, b, c := newSite(t, network, store, "a", 1), newSite(t, network, store, "b", 1, atLevel6), newSite(t, network, store, "c", 1)
@@ -229,6 +235,7 @@ func TestErasureWithAnOldPeer(t *testing.T) {
 }
 
 func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
+	testenv.Medium(t)
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	logins := func(c *broker.Config, _ *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
@@ -268,6 +275,7 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 }
 
 func TestPromotedStandbyFinishesAnErasure(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		mirroredPerson(a, b)
 		b.set("orders", "hold", "on")
@@ -282,6 +290,7 @@ func TestPromotedStandbyFinishesAnErasure(t *testing.T) {
 }
 
 func TestFailbackErasesOnBothSides(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.must(a.write("orders", "Oscar"))
 		mirroredPerson(a, b)
@@ -311,6 +320,7 @@ func TestFailbackErasesOnBothSides(t *testing.T) {
 
 // A batch that arrives after the standby has finished with its position must not bring the record.
 func TestLaggingMirrorDropsErasedRecords(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
@@ -331,6 +341,7 @@ func TestLaggingMirrorDropsErasedRecords(t *testing.T) {
 }
 
 func TestCopyingAfreshBringsNothingBack(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		mirroredPerson(a, b)
 		id := a.eraseValue("Mallory")
@@ -368,6 +379,7 @@ func TestLaggingMirrorErasesOlderValues(t *testing.T) {
 }
 
 func TestVerifyFindsDifferencesBesideErasures(t *testing.T) {
+	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		a.set("orders", "flush", "async")
 		mirroredPerson(a, b)

@@ -58,18 +58,19 @@ func isBasicReader(version int16, req *protocol.FetchRequest) bool {
 	return version <= lastBasicFetch && req.SessionEpoch == -1
 }
 
-// passedBytes returns the size of the first batch of f's result i, if that has lost all its records from the client's position on.
-// That is a gap too: kafka-go stays after the last record of a compressed batch, and would get the same batch for ever.
-func (h *fetchHandler) passedBytes(stored io.ReaderAt, off int64, f *fetcher, i int) int64 {
-	if !h.basicReader || h.header.Version < lastBasicFetch || i >= len(f.Positions) {
-		return 0
-	}
+// staysInBatches reports whether the client may be kafka-go. That stays after the last record of a
+// compressed batch, and would get one that has lost its last records for ever.
+func (h *fetchHandler) staysInBatches() bool {
+	return h.basicReader && h.header.Version == lastBasicFetch
+}
+
+// passedBytes returns the size of the batch at off if that has no record from a position on, which makes it a gap.
+func passedBytes(stored io.ReaderAt, off int64, position wire.Offset) int64 {
 	read := func(size int) []byte { // the conversion reports an error
 		buf := make([]byte, size)
 		n, _ := stored.ReadAt(buf, off)
 		return buf[:n]
 	}
-	position := f.Positions[i].Offset
 	b, err := wire.ParseHeader(read(wire.HeaderSize))
 	if err != nil || b.BaseOffset() >= position || b.Count() == 0 || b.Count() > int(b.LastOffsetDelta()) {
 		return 0

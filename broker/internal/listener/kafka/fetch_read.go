@@ -42,13 +42,19 @@ func (h *fetchHandler) read(f *fetcher) (retryAfter time.Duration) {
 		case r.Code != wire.CodeOK:
 			r.err = r.Code
 		case r.Data != nil:
-			if stored := r.Data[h.passedBytes(bytes.NewReader(r.Data), 0, f, i):]; len(stored) > 0 {
+			stored := r.Data
+			if h.staysInBatches() && i < asked {
+				stored = stored[passedBytes(bytes.NewReader(stored), 0, f.Positions[i].Offset):]
+			}
+			if len(stored) > 0 {
 				r.err = r.records.adopt(stored)
 			}
 		case r.Bytes > 0:
 			file := files[0]
-			passed := h.passedBytes(file.R, file.Off, f, i)
-			file.Off, file.Len = file.Off+passed, file.Len-passed
+			if h.staysInBatches() && i < asked {
+				passed := passedBytes(file.R, file.Off, f.Positions[i].Offset)
+				file.Off, file.Len = file.Off+passed, file.Len-passed
+			}
 			r.records.file, files = file, files[1:]
 			r.err = r.records.load(h.data.Responses, h.buffers, h.out.socket.CanSendfile())
 		}
