@@ -60,8 +60,8 @@ func TestErasureWaitsForABrokerThatLostItsReplica(t *testing.T) {
 			r.Stop(3)
 			move(1, 2)
 			id := r.startErasure(1, true)
-			if e := r.awaitErasure(id, wire.ErasureUnconfirmed); returns {
-				e, _ = r.c.Operator().DescribeErasure(t.Context(), id)
+			if r.awaitErasure(id, wire.ErasureUnconfirmed); returns {
+				e, _ := r.c.Operator().DescribeErasure(t.Context(), id)
 				if !strings.Contains(fmt.Sprint(e), "node 3 (it is down") {
 					t.Errorf("the receipt is %v", e)
 				}
