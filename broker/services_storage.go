@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"time"
 
@@ -59,12 +58,10 @@ func (b *Broker) erasureService() (service, error) {
 	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
 	s.Reporters = append(s.Reporters, b.backups.ErasureStatements)
 	s.Reporters = append(s.Reporters, export.ErasureStatements)
+	s.Sweep = sweeper.Sweeper{Relay: relay.Relay{Node: b.node, Peers: b.node.Net()}, NewID: b.env.NewID}.Run
 	s.Appending = b.mirrors.Erased.Appending
 	b.erasures = s
-	sweep := func(ctx context.Context) {
-		sweeper.Run(ctx, s, relay.Addr(b.node.ID()), relay.Relay{Node: b.node, Peers: b.node.Net()}.OwnDialer())
-	}
-	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics, run: sweep}, nil
+	return service{changed: s.Changed, health: s.Health, metrics: s.Metrics}, nil
 }
 
 // indexService builds the key indexes of the local replicas.

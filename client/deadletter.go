@@ -64,18 +64,9 @@ func (c *Client) openDeadLetters(ctx context.Context, group string) (*deadLetter
 	if err == nil {
 		q.id = ids[0]
 		q.from, q.end, err = c.remaining(ctx, q.TopicPartition, offsets[0].Offset)
-		q.loadDiscards(offsets[0].GroupOffset)
+		q.discards = handlertopic.ResumeDiscards(offsets[0].GroupOffset, q.from, time.Now().UnixMilli())
 	}
 	return q, err
-}
-
-// loadDiscards also notes if letters have left without a trace, through an older client or a trim.
-func (q *deadLetterQueue) loadDiscards(progress wire.GroupOffset) {
-	var recorded bool
-	q.discards, recorded = handlertopic.DecodeDiscards(progress.Metadata)
-	if q.from > 0 && (!recorded || q.from > progress.Offset) {
-		q.discards.UnknownUntil = time.Now().UnixMilli()
-	}
 }
 
 // letters yields them in the order of the log.

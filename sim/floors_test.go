@@ -48,10 +48,10 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// Appends and redrives over HTTP, and the search for copies of erased records, use the client, so that they need no second implementation.
+// Appends and redrives over HTTP use the client, so that they need no second implementation.
 func TestOnlyActionsUseTheClient(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.test() || !within(s.pkg, "broker") || s.pkg == "broker/internal/listener/actions" || s.pkg == "broker/internal/job/erasure/sweeper" {
+		if s.test() || !within(s.pkg, "broker") || s.pkg == "broker/internal/listener/actions" {
 			continue
 		}
 		for _, spec := range s.Imports {

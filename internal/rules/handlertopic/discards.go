@@ -112,6 +112,16 @@ func (d *Discards) Encode() string {
 	}
 }
 
+// ResumeDiscards returns those of a progress, for a redrive that begins at the offset from. It also notes if
+// letters have left without a trace, through an older client or a trim. now is in milliseconds since the Unix epoch.
+func ResumeDiscards(progress wire.GroupOffset, from wire.Offset, now int64) Discards {
+	d, recorded := DecodeDiscards(progress.Metadata)
+	if from > 0 && (!recorded || from > progress.Offset) {
+		d.UnknownUntil = now
+	}
+	return d
+}
+
 // DecodeDiscards undoes Encode. It returns false for other metadata, such as that of an older client's redrive.
 func DecodeDiscards(metadata string) (Discards, bool) {
 	text, ok := strings.CutPrefix(metadata, discardsPrefix)

@@ -16,7 +16,7 @@ func (s *Service) finishParts(co *task.Coro) (again bool) {
 		return false
 	}
 	ops, more := finishOps(s.Node.Image())
-	_ = s.put(co, ops) // a later pass finds the same
+	_ = s.Put(co, ops) // a later pass finds the same
 	return more
 }
 

@@ -39,7 +39,7 @@ func (w *replicaWorker) pass(co *task.Coro) (again bool) {
 	for _, j := range w.jobs(w.Node.Image()) {
 		ops, err := w.serve(co, j)
 		again = again || err == errNotYet || errors.Is(err, storage.ErrStale)
-		_ = w.put(co, ops) // a later pass finds the same
+		_ = w.Put(co, ops) // a later pass finds the same
 	}
 	return again
 }

@@ -36,6 +36,9 @@ type Config struct {
 	// Appending reports whether a mirror may be about to append records to a partition that an image erases.
 	Appending func(*coord.Image, wire.PartitionID) bool
 
+	// Sweep searches for the copies of the erasures that DueSweeps returns. Unlike the others, it may wait.
+	Sweep func(*task.Coro, *Service)
+
 	// Reporters add the statements about places outside the cluster's replicas to a receipt.
 	Reporters []func(*coord.Image, erased.Header) []wire.ErasureStatement
 }
@@ -43,9 +46,8 @@ type Config struct {
 // A Service is one broker's part in the erasures. Its methods are safe for concurrent use and do not block.
 type Service struct {
 	Config
-	replicaLoop, finishLoop loop
-	SweepWanted             chan struct{} // signalled when DueSweeps may have changed
-	rewrites                atomic.Int64
+	replicaLoop, finishLoop, sweepLoop loop
+	rewrites                           atomic.Int64
 
 	unswept unsweptSet
 	index   partIndex
@@ -53,9 +55,14 @@ type Service struct {
 
 // New returns a service whose work begins when Changed finds some.
 func New(c Config) *Service {
-	s := &Service{Config: c, SweepWanted: make(chan struct{}, 1)}
-	s.replicaLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("an erasure", 1, 1).NewGroup(), pass: (&replicaWorker{Service: s}).pass}
-	s.finishLoop = loop{node: c.Node, group: c.Work.NewQueue("the end of an erasure", 1, 1).NewGroup(), pass: s.finishParts}
+	s := &Service{Config: c}
+	s.replicaLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("an erasure", 1, 1).NewGroup(), needed: s.hasParts, pass: (&replicaWorker{Service: s}).pass}
+	s.finishLoop = loop{node: c.Node, group: c.Work.NewQueue("the end of an erasure", 1, 1).NewGroup(), needed: s.hasParts, pass: s.finishParts}
+	s.sweepLoop = loop{node: c.Node, group: c.Work.NewQueue("an erasure's search for copies", 1, 1).NewGroup(), needed: s.unswept.any,
+		pass: func(co *task.Coro) (again bool) {
+			s.Sweep(co, s)
+			return false
+		}}
 	return s
 }
 
@@ -67,18 +74,21 @@ func (s *Service) Changed(image *coord.Image) {
 		s.finishLoop.start()
 	}
 	if s.unswept.follow(image) {
-		task.Signal(s.SweepWanted)
+		s.sweepLoop.start()
 	}
 }
+
+func (s *Service) hasParts() bool { return hasWork(s.Node.Image()) }
 
 func hasWork(image *coord.Image) bool {
 	return image.TableLen(erased.OpenTable)+image.TableLen(erased.ConfirmationsTable) > 0
 }
 
-// A loop calls pass while there is work: when the metadata has changed, and else after retryAfter or when pass has asked for it.
+// A loop calls pass while that is needed: when the metadata has changed, and else after retryAfter or when pass has asked for it.
 type loop struct {
 	node   *node.Node
 	group  *task.Group
+	needed func() bool
 	pass   func(*task.Coro) (again bool)
 	active atomic.Bool
 }
@@ -94,8 +104,8 @@ func (l *loop) run(co *task.Coro) error {
 	var due time.Duration
 	for ; ; co.Sleep(pollAfter) {
 		image := l.node.Image()
-		if !hasWork(image) {
-			if l.active.Store(false); hasWork(l.node.Image()) { // start may have found the loop active
+		if !l.needed() {
+			if l.active.Store(false); l.needed() { // start may have found the loop active
 				l.start()
 			}
 			return nil
@@ -115,8 +125,8 @@ func (l *loop) run(co *task.Coro) error {
 	}
 }
 
-// put commits operations, in as many commands as they need.
-func (s *Service) put(co *task.Coro, ops []coord.Op) error {
+// Put commits operations, in as many commands as they need.
+func (s *Service) Put(co *task.Coro, ops []coord.Op) error {
 	for len(ops) > 0 {
 		some := erased.Fitting(ops)
 		if _, err := task.Await(co, func(done func(coord.Result, error)) { s.Node.Submit(coord.Put{Ops: some}, done) }); err != nil {

@@ -35,6 +35,12 @@ func (u *unsweptSet) follow(image *coord.Image) bool {
 	return len(u.ids) > 0
 }
 
+func (u *unsweptSet) any() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return len(u.ids) > 0
+}
+
 // all returns their ids, oldest first.
 func (u *unsweptSet) all() []string {
 	u.mu.Lock()
@@ -45,10 +51,7 @@ func (u *unsweptSet) all() []string {
 // abandonedAfter is how long a client may take from its first request to its last.
 const abandonedAfter = time.Hour
 
-// HasUnswept reports whether any erasure still needs a search for its copies.
-func (s *Service) HasUnswept() bool { return len(s.unswept.all()) > 0 }
-
-// DueSweeps returns the erasures whose copies are to be searched for now.
+// DueSweeps returns the erasures whose copies are to be searched for now, or have been purged.
 func (s *Service) DueSweeps() (due []erased.Header) {
 	if !s.isController() {
 		return nil
@@ -59,7 +62,7 @@ func (s *Service) DueSweeps() (due []erased.Header) {
 		if h.Phase == erased.Searching && time.Duration(s.Node.Now().Wall-h.Created)*time.Millisecond > abandonedAfter {
 			h.Phase, h.Interrupted = erased.Submitted, true
 		}
-		ready := found && (h.Phase == erased.Submitted || h.Phase == erased.Sweeping)
+		ready := found && h.Phase > erased.Searching && h.Phase < erased.Swept
 		for p := range erased.Open(image, id) {
 			x := erased.ProgressOf(image, p)
 			if ready = ready && h.Phase == erased.Submitted && (x.State == nil || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned); !ready {

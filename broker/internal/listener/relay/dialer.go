@@ -36,9 +36,6 @@ type Dialer struct {
 // Dialer returns the dialer of a caller.
 func (r Relay) Dialer(who *admission.Caller) *Dialer { return &Dialer{relay: r, as: identityOf(who)} }
 
-// OwnDialer returns the dialer for a broker's own work, to which no access rule applies.
-func (r Relay) OwnDialer() *Dialer { return &Dialer{relay: r, as: ownIdentity} }
-
 // changingAPIs are the requests by which actions change something.
 var changingAPIs = []wire.API{
 	wire.APIProduce, wire.APISchedule, wire.APICancelDelay, wire.APICancelKeys,
@@ -114,7 +111,7 @@ func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fr
 	if changing {
 		d.changes.Add(1) // first, since the client may give up before the response
 	}
-	frame, err := d.relay.send(ctx, node, req)
+	frame, err := d.relay.send(waitUntil(ctx), node, req)
 	if err != nil {
 		local().ReplyError(err)
 	}

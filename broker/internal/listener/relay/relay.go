@@ -2,6 +2,7 @@ package relay
 
 import (
 	"context"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
@@ -27,8 +28,21 @@ type Relay struct {
 
 // Call sends req to a broker as who. Byte slices in resp stay valid.
 func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, req, resp wire.Message) error {
+	return r.call(waitUntil(ctx), identityOf(who), to, req, resp)
+}
+
+// CallOwn is Call for a coroutine that does the broker's own work, to which no access rule applies.
+func (r Relay) CallOwn(co *task.Coro, to wire.NodeID, req, resp wire.Message) error {
+	wait := func(start func(done func(error))) error {
+		_, err := task.AwaitWithin(co, ownCallTimeout, errLate, task.NoValue(start))
+		return err
+	}
+	return r.call(wait, ownIdentity, to, req, resp)
+}
+
+func (r Relay) call(wait waiter, as Identity, to wire.NodeID, req, resp wire.Message) error {
 	v := r.version(req.API())
-	frame, err := r.send(ctx, to, Request{identityOf(who), req.API(), v, req.AppendTo(nil, v)})
+	frame, err := r.send(wait, to, Request{as, req.API(), v, req.AppendTo(nil, v)})
 	if err != nil {
 		return err
 	}
@@ -36,12 +50,12 @@ func (r Relay) Call(ctx context.Context, who *admission.Caller, to wire.NodeID, 
 }
 
 // send returns the response frame. An error's code says whether the request may have run.
-func (r Relay) send(ctx context.Context, to wire.NodeID, req Request) ([]byte, error) {
+func (r Relay) send(wait waiter, to wire.NodeID, req Request) ([]byte, error) {
 	if to == wire.NoNode {
 		return nil, wire.Errorf(wire.CodeOffline, "the partition has no leader")
 	}
 	resp := new(wire.ManageResponse)
-	if err := await(ctx, func(done func(error)) { r.Peers.Call(to, peernet.Service, req.Message(), resp, done) }); err != nil {
+	if err := wait(func(done func(error)) { r.Peers.Call(to, peernet.Service, req.Message(), resp, done) }); err != nil {
 		return nil, err
 	}
 	if len(resp.Body) < headerBytes {
@@ -58,7 +72,7 @@ func (r Relay) Topic(ctx context.Context, who *admission.Caller, op wire.Op, nam
 	}
 	err := who.Authorize(op, wire.ResourceTopic, name)
 	if err == nil && r.Node.Image().Topic(name) == nil {
-		err = await(ctx, r.Node.Barrier)
+		err = waitUntil(ctx)(r.Node.Barrier)
 	}
 	if err != nil {
 		return nil, err
@@ -69,8 +83,16 @@ func (r Relay) Topic(ctx context.Context, who *admission.Caller, op wire.Op, nam
 	return nil, wire.Errorf(wire.CodeUnknownTopic, "there is no topic %.250q", name)
 }
 
-func await(ctx context.Context, start func(done func(error))) error {
-	late := wire.Errorf(wire.CodeTimeout, "the cluster did not respond in time")
-	_, err := task.Block(ctx, nil, late, task.NoValue(start))
-	return err
+const ownCallTimeout = 15 * time.Second
+
+var errLate = wire.Errorf(wire.CodeTimeout, "the cluster did not respond in time")
+
+// A waiter starts an operation, and waits for its outcome.
+type waiter func(start func(done func(error))) error
+
+func waitUntil(ctx context.Context) waiter {
+	return func(start func(done func(error))) error {
+		_, err := task.Block(ctx, nil, errLate, task.NoValue(start))
+		return err
+	}
 }

@@ -29,7 +29,8 @@ const (
 	Searching Phase = iota // the client is still naming records
 	Submitted              // the copies are searched for once the leaders have removed the records
 	Sweeping               // they are searched for again when all parts are finished
-	Swept                  // such a search has found none
+	Purging                // such a search has found none; parts remove those that had been trimmed or delivered
+	Swept                  // these are finished too
 )
 
 // A Header describes an erasure.

@@ -1,27 +1,26 @@
 package sweeper
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
-	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/internal/rules/delaysearch"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"
 )
 
 // A sweep is one search for the retries and dead letters of some erasures' records.
 type sweep struct {
+	Sweeper
 	*erasure.Service
-	client   *client.Client
 	erasures []*sweptErasure
 	topics   []string
 	origins  map[origin]original
@@ -36,9 +35,10 @@ type sweptErasure struct {
 
 // An origin is what a copy says of its original.
 type origin struct {
-	client.TopicPartition
-	offset wire.Offset
-	time   int64
+	topic     string
+	partition int32
+	offset    wire.Offset
+	time      int64
 }
 
 // An original is an erased record.
@@ -47,8 +47,8 @@ type original struct {
 	notBefore int64 // see erased.MayBeCopy
 }
 
-func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sweep {
-	w := &sweep{Service: s, client: c, origins: map[origin]original{}}
+func newSweep(sw Sweeper, s *erasure.Service, headers []erased.Header) *sweep {
+	w := &sweep{Sweeper: sw, Service: s, origins: map[origin]original{}}
 	for _, h := range headers {
 		e := &sweptErasure{Header: h}
 		w.erasures, w.topics = append(w.erasures, e), append(w.topics, h.Topics...)
@@ -61,7 +61,7 @@ func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sw
 				created = t.Created
 			}
 			for _, r := range p.Records() {
-				key, o := origin{client.TopicPartition{Topic: p.Topic, Partition: p.Partition.Partition}, r.Offset, r.Time}, original{e, min(r.AppendTime, created)}
+				key, o := origin{p.Topic, p.Partition.Partition, r.Offset, r.Time}, original{e, min(r.AppendTime, created)}
 				if known, found := w.origins[key]; !found || o.notBefore < known.notBefore {
 					w.origins[key] = o
 				}
@@ -72,16 +72,26 @@ func newSweep(s *erasure.Service, c *client.Client, headers []erased.Header) *sw
 	return w
 }
 
-// owner returns the erasure of a copy's original, or nil.
-func (w *sweep) owner(topic string, partition int32, offset wire.Offset, time, arrived int64) *sweptErasure {
-	if o := w.origins[origin{client.TopicPartition{Topic: topic, Partition: partition}, offset, time}]; erased.MayBeCopy(arrived, o.notBefore) {
+// owner returns the erasure of a copy's original, or nil. arrived is when the copy first came to its topic, or will come.
+func (w *sweep) owner(e *handlertopic.Envelope, arrived int64) *sweptErasure {
+	if o := w.origins[origin{e.Topic, e.Partition, e.Offset, e.Time}]; erased.MayBeCopy(arrived, o.notBefore) {
 		return o.erasure
 	}
 	return nil
 }
 
+// ownerOfStored is owner for a record in a batch with some append time. It also returns the envelope, and the arrival.
+func (w *sweep) ownerOfStored(r *wire.Record, appendTime int64) (_ *sweptErasure, _ handlertopic.Envelope, arrived int64) {
+	e, sealed := handlertopic.Open(*r)
+	if !sealed {
+		return nil, e, 0
+	}
+	_, arrived = handlertopic.First(r, appendTime)
+	return w.owner(&e, arrived), e, arrived
+}
+
 // run follows the way that copies travel, so that one which moves on meanwhile is met later.
-func (w *sweep) run(ctx context.Context) error {
+func (w *sweep) run(co *task.Coro) error {
 	image := w.Node.Image()
 	for _, e := range w.erasures {
 		for _, t := range w.Copies(image, e.Topics) {
@@ -97,18 +107,18 @@ func (w *sweep) run(ctx context.Context) error {
 			if !kind(t.Name) || len(w.origins) == 0 {
 				continue
 			}
-			if err := w.sweepTopic(ctx, t); err != nil {
+			if err := w.sweepTopic(co, t); err != nil {
 				return fmt.Errorf("%s: %w", t.Name, err)
 			}
 		}
 	}
-	if !slices.ContainsFunc(w.erasures, (*sweptErasure).needsRemnants) {
+	if !slices.ContainsFunc(w.erasures, (*sweptErasure).foundNoMore) {
 		return nil
 	}
-	remnants, err := w.remnants(ctx, copies)
+	remnants, err := w.remnants(co, copies)
 	for _, e := range w.erasures {
 		for _, p := range remnants {
-			if p.Erasure = e.ID; e.needsRemnants() {
+			if p.Erasure = e.ID; e.foundNoMore() {
 				e.parts = append(e.parts, p)
 			}
 		}
@@ -116,85 +126,97 @@ func (w *sweep) run(ctx context.Context) error {
 	return err
 }
 
-func (e *sweptErasure) needsRemnants() bool { return e.found || e.Phase == erased.Submitted }
+// foundNoMore reports whether this search is the erasure's last. Only then can no further copy be trimmed or delivered.
+func (e *sweptErasure) foundNoMore() bool { return e.Phase == erased.Sweeping && !e.found }
 
-// A storedCopies lists an erasure's copies in one topic by partition.
-type storedCopies map[*sweptErasure]map[int32][]wire.ErasedRecord
-
-func (w *sweep) sweepTopic(ctx context.Context, t *coord.Topic) error {
-	stored, err := w.search(ctx, t)
-	if err == nil && len(stored) > 0 && wire.IsDeadLetterTopic(t.Name) && t.Config.Mirror == coord.MirrorNone { // a copy or a sealed topic takes no writes
-		if err = w.discard(ctx, t); err == nil {
-			stored, err = w.search(ctx, t) // for those of aborted transactions
-		}
-	}
-	if err != nil {
+// sweepTopic meets a delayed copy that is delivered meanwhile at least once.
+func (w *sweep) sweepTopic(co *task.Coro, t *coord.Topic) error {
+	if err := w.cancelPending(co, t); err != nil {
 		return err
 	}
-	for e, partitions := range stored {
-		for _, n := range slices.Sorted(maps.Keys(partitions)) {
-			like := erased.Part{Erasure: e.ID, Partition: wire.PartitionID{Topic: t.ID, Partition: n}, Topic: t.Name}
-			e.parts = append(e.parts, erased.NewParts(like, wire.SortErased(partitions[n]))...)
+	for n := range int32(len(t.States)) {
+		id := wire.PartitionID{Topic: t.ID, Partition: n}
+		stored, err := w.search(co, id)
+		switch {
+		case err != nil:
+			return err
+		case len(stored) > 0 && n == 0 && wire.IsDeadLetterTopic(t.Name) && t.Config.Mirror == coord.MirrorNone: // a copy or a sealed topic takes no writes
+			if err := w.discard(co, t); err != nil {
+				return err
+			}
+		default:
+			for e, records := range stored {
+				e.parts = append(e.parts, erased.NewParts(erased.Part{Erasure: e.ID, Partition: id, Topic: t.Name}, records)...)
+			}
 		}
 	}
 	return nil
 }
 
-// search cancels the copies that are pending for a topic, and returns the stored ones.
-func (w *sweep) search(ctx context.Context, t *coord.Topic) (storedCopies, error) {
-	stored, pending := storedCopies{}, map[*sweptErasure][]wire.DelayID{}
-	err := w.client.Operator().SearchTopic(ctx, t.Name, func(r *client.FoundRecord) error {
-		e := w.owner(r.Topic, r.Partition, r.Offset, r.Time, r.Arrived)
-		switch {
-		case e == nil:
-			return nil
-		case r.Delay != nil:
-			pending[e] = append(pending[e], *r.Delay)
-		case stored[e] == nil:
-			stored[e] = map[int32][]wire.ErasedRecord{r.In.Partition: {r.Stored}}
-		default:
-			stored[e][r.In.Partition] = append(stored[e][r.In.Partition], r.Stored)
+// search returns the copies in a partition, also those of open and aborted transactions.
+func (w *sweep) search(co *task.Coro, id wire.PartitionID) (map[*sweptErasure]wire.ErasedRecords, error) {
+	stored := map[*sweptErasure]wire.ErasedRecords{}
+	end, err := w.offset(co, id, wire.Latest)
+	if err != nil || mem.Mutant("erasure misses stored copies") {
+		return nil, err
+	}
+	return stored, w.scan(co, id, 0, end, false, func(r *wire.Record, appendTime int64) error {
+		if e, _, _ := w.ownerOfStored(r, appendTime); e != nil {
+			e.found, stored[e] = true, append(stored[e], wire.ErasedRecord{Offset: r.Offset, AppendTime: appendTime, Time: r.Time})
 		}
-		e.found = true
 		return nil
 	})
-	for e, ids := range pending {
-		if err == nil {
-			var cancelled int64
-			cancelled, err = delaysearch.CancelAll(ids, func(id wire.DelayID) error { return w.client.CancelDelay(ctx, id) })
-			e.Cancelled += cancelled
-		}
-	}
-	return stored, err
 }
 
-var errHeld = errors.New("it is on hold; the erasure continues when that ends")
+// maxCancellations bounds the requests of cancelPending at a time.
+const maxCancellations = 16
 
-// discard removes letters as a user does, so that a strict queue lets their keys go on.
-func (w *sweep) discard(ctx context.Context, t *coord.Topic) error {
-	if t.Config.Held() {
-		return errHeld
-	}
-	selected := map[[2]wire.Offset]*sweptErasure{}  // a filter may see a letter twice
-	group := t.Name[len(wire.DeadLetterTopic("")):] // or one that has the same topic
-	_, err := w.client.Redrive(ctx, group, client.RedriveOptions{Discard: true, Filter: func(l *client.DeadLetter) bool {
-		e := w.owner(l.Topic, l.Partition, l.Offset, l.Time, l.StoredAt)
-		if e != nil {
-			selected[[2]wire.Offset{l.Position, l.Offset}] = e
+// cancelPending cancels the copies that are delayed for a topic.
+func (w *sweep) cancelPending(co *task.Coro, t *coord.Topic) error {
+	var idle []wire.DelaySession
+	for _, shard := range w.delayShards() {
+		cancel := func(co *task.Coro, m wire.DelayMatch) error {
+			envelope, sealed := handlertopic.Open(m.Record())
+			e := w.owner(&envelope, m.ID.Due)
+			if !sealed || e == nil || mem.Mutant("erasure misses delayed copies") {
+				return nil
+			}
+			if e.found = true; len(idle) == 0 {
+				idle = append(idle, wire.DelaySession{ID: w.NewID()})
+			}
+			req := &wire.CancelDelayRequest{Session: idle[0], ID: m.ID}
+			idle = idle[1:]
+			req.Session.Sequence++
+			err := w.ask(co, shard, req, new(wire.CancelDelayResponse), nil)
+			idle = append(idle, req.Session)
+			if err == nil {
+				e.Cancelled++
+			} else if errors.Is(err, wire.CodeUnknownDelay) { // it is being delivered, or its transaction is open
+				return nil
+			}
+			return err
 		}
-		return e != nil
-	}})
-	for _, e := range selected {
-		if err == nil {
-			e.Discarded++
+		ask := func(req, resp wire.Message) error { return w.ask(co, shard, req, resp, nil) }
+		req := wire.ListDelaysRequest{Shard: shard.Partition, Topic: t.ID, Search: new(wire.Filter), Whole: true}
+		if err := delaysearch.Each(req, ask, func(matches []wire.DelayMatch) error { return task.Each(co, maxCancellations, matches, cancel) }); err != nil {
+			return fmt.Errorf("delay coordinator %d: %w", shard.Partition, err)
 		}
 	}
-	return err
+	return nil
+}
+
+func (w *sweep) delayShards() (ids []wire.PartitionID) {
+	if t := w.Node.Image().TopicByID(coord.DelaysTopic); t != nil {
+		for n := range int32(len(t.States)) {
+			ids = append(ids, wire.PartitionID{Topic: t.ID, Partition: n})
+		}
+	}
+	return ids
 }
 
 // remnants returns the parts that remove what no search can see: the trimmed records
 // of the topics with copies, and the delivered and cancelled records in the pages of delays.
-func (w *sweep) remnants(ctx context.Context, copies []*coord.Topic) (parts []erased.Part, _ error) {
+func (w *sweep) remnants(co *task.Coro, copies []*coord.Topic) (parts []erased.Part, _ error) {
 	image := w.Node.Image()
 	var targets []wire.TopicID
 	for _, name := range w.topics {
@@ -204,43 +226,42 @@ func (w *sweep) remnants(ctx context.Context, copies []*coord.Topic) (parts []er
 	}
 	for _, t := range copies {
 		targets = append(targets, t.ID)
-		position := client.Start()
+		kind := wire.Earliest
 		if t.Config.DelayTarget != "" { // its records are on their way out
-			position = client.End()
+			kind = wire.Latest
 		}
-		found, err := w.client.Offsets(ctx, t.Name, position)
-		if err != nil {
-			return nil, err
-		}
-		for n, f := range found {
-			if f.Offset > 0 {
-				parts = append(parts, erased.Part{Partition: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, Topic: t.Name, PurgeTo: f.Offset})
+		for n := range int32(len(t.States)) {
+			id := wire.PartitionID{Topic: t.ID, Partition: n}
+			offset, err := w.offset(co, id, kind)
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", t.Name, err)
+			}
+			if offset > 0 && !mem.Mutant("erasure leaves trimmed copies") {
+				parts = append(parts, erased.Part{Partition: id, Topic: t.Name, PurgeTo: offset})
 			}
 		}
 	}
-	shards := image.TopicByID(coord.DelaysTopic)
-	for n := 0; shards != nil && n < len(shards.States); n++ {
-		id := wire.PartitionID{Topic: shards.ID, Partition: int32(n)}
-		end, err := w.scrubDelays(ctx, id, targets)
+	for _, id := range w.delayShards() {
+		name := w.Node.Image().TopicByID(id.Topic).Name
+		end, err := w.scrubDelays(co, id, targets)
 		if err != nil {
-			return nil, fmt.Errorf("delay coordinator %d: %w", n, err)
+			return nil, fmt.Errorf("delay coordinator %d: %w", id.Partition, err)
 		}
-		if end > 0 {
-			parts = append(parts, erased.Part{Partition: id, Topic: shards.Name, CompactTo: end})
+		if end > 0 && !mem.Mutant("erasure leaves delivered delays") {
+			parts = append(parts, erased.Part{Partition: id, Topic: name, CompactTo: end})
 		}
 	}
 	return parts, nil
 }
 
 // scrubDelays has a shard replace its pages that hold spent records, and returns the offset below which those pages lie.
-func (w *sweep) scrubDelays(ctx context.Context, shard wire.PartitionID, targets []wire.TopicID) (wire.Offset, error) {
+func (w *sweep) scrubDelays(co *task.Coro, shard wire.PartitionID, targets []wire.TopicID) (wire.Offset, error) {
 	req := &peer.ScrubDelaysRequest{Shard: shard.Partition, Topics: targets, Before: -1}
 	for {
-		resp, leader := new(peer.ScrubDelaysResponse), w.Node.Image().Partition(shard)
-		if leader == nil || leader.Leader == wire.NoNode {
-			return 0, wire.CodeOffline
-		}
-		_, err := task.Block(ctx, nil, wire.CodeTimeout, task.NoValue(func(done func(error)) { w.Node.Net().Call(leader.Leader, peernet.Service, req, resp, done) }))
+		resp := new(peer.ScrubDelaysResponse)
+		err := w.atLeader(co, shard, func(leader wire.NodeID) error {
+			return co.Wait(func(done func(error)) { w.Node.Net().Call(leader, peernet.Service, req, resp, done) })
+		})
 		if err != nil || !resp.More {
 			return resp.End, err
 		}
