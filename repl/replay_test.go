@@ -16,8 +16,15 @@ func missedBatch(t *testing.T) *cluster {
 	c.send(8, 0)
 	c.send(7, 0)
 	c.write(1, acksAll, 9)
+	c.restartWithout(3, 6)
+	return c
+}
+
+// restartWithout restarts node 3, cut off from the others and without snapshots, with a
+// damaged header in the batch of the first segment that has the offsets from from to to.
+func (c *cluster) restartWithout(from, to wire.Offset) {
 	c.run(4000)
-	r, err := c.view(3).Log.Find(3, 6, 1)
+	r, err := c.view(3).Log.Find(from, to, 1)
 	c.must(err)
 	r.Done()
 	c.kill(3)
@@ -31,8 +38,27 @@ func missedBatch(t *testing.T) *cluster {
 	}
 	c.isolate(3)
 	c.start(3)
-	c.want("damage", c.view(3).Log.Damage(), "[{3 6}]")
-	return c
+	c.want("damage", c.view(3).Log.Damage(), []storage.CorruptRange{{From: from, To: to}})
+}
+
+// A transaction must not stay open because its marker was trimmed before the repair.
+func TestMissedMarkerIsTrimmed(t *testing.T) {
+	for _, start := range []wire.Offset{3, 4, 9} { // within the marker's segment, and beyond it
+		c := newCluster(t, smallSegments)
+		c.write(1, acksAll, 1)
+		c.writeTxn(1, 0, Write{})
+		c.submit(1, Write{Acks: acksAll, Batch: wire.Marker{Producer: wire.FirstTxnProducer, Number: 1, Commit: true}.Batch(testID, at(0).Wall)})
+		c.write(1, acksAll, 9)
+		c.kill(3) // the start empties the journal, which would restore the marker
+		c.start(3)
+		c.restartWithout(2, 3)
+		c.elect(1, 2)
+		c.trim(start)
+		c.run(4000)
+		c.converge()
+		v := c.view(3)
+		c.want("start, stable, incomplete", []any{v.Start, v.Stable, v.incomplete}, []any{start, v.End, false})
+	}
 }
 
 func TestLeaderWaitsForItsProducerState(t *testing.T) {

@@ -192,9 +192,15 @@ func (l *Log) Replay() *Replay {
 
 // Run reads the log up to its end. It may run beside the owner.
 func (r *Replay) Run() error {
-	return r.log.View().eachBatch(r.next, func(b wire.Batch) {
+	v := r.log.View()
+	return v.eachBatch(r.next, func(b wire.Batch) {
 		r.state.Replay(b)
 		r.next = b.NextOffset()
+		// No repair brings back a marker below the log start. A transaction with
+		// records beyond the start opens again at those.
+		if r.next <= v.Start() {
+			r.state.ForgetOpenTxns()
+		}
 	})
 }
 

@@ -75,7 +75,8 @@ type progress struct {
 	successor successorWait
 
 	missed     bool            // the producer state was built without some damaged batches
-	needReplay bool            // and such batches were repaired
+	missedFrom wire.Offset     // where the first of them begins
+	needReplay bool            // and such batches were repaired or trimmed
 	replayed   *finishedReplay // to be installed, or nil
 	markFailed bool            // the marker could not be written; each Plan tries again, without another warning
 }
@@ -102,7 +103,7 @@ func (r *Repairer) Inconclusive() bool { return r.inconclusive }
 // Idle reports whether Plan has nothing to do until damage is found, and Incomplete is false until then.
 func (r *Repairer) Idle() bool {
 	v := r.target.Log.View()
-	return !r.running && !r.needReplay && r.replayed == nil && r.retryAt == 0 && !r.target.Log.ReplayDue() &&
+	return !r.running && !r.needReplay && !r.missedTrimmed() && r.replayed == nil && r.retryAt == 0 && !r.target.Log.ReplayDue() &&
 		!slices.ContainsFunc(v.Damage(), func(d storage.CorruptRange) bool { return d.To > v.Start() })
 }
 
@@ -115,6 +116,7 @@ func (r *Repairer) Plan(hold bool, now mem.Now) {
 	if r.retryAt <= now.Mono {
 		r.retryAt = 0
 	}
+	r.needReplay = r.needReplay || r.missedTrimmed()
 	r.updateReplayMarker()
 	if r.running || hold || !r.installReplay(now) {
 		return

@@ -25,13 +25,25 @@ func (r *Repairer) Recovered() {
 
 // StateRebuilt records that the producer state was just built from the log, and so
 // lacks whatever is damaged now.
-func (r *Repairer) StateRebuilt() { r.missed = len(r.target.Log.View().Damage()) > 0 }
+func (r *Repairer) StateRebuilt() { r.noteMissed(r.target.Log.View().Damage()) }
+
+func (r *Repairer) noteMissed(damage []storage.CorruptRange) {
+	if r.missed = len(damage) > 0; r.missed {
+		r.missedFrom = damage[0].From
+	}
+}
+
+// missedTrimmed reports whether batches that the state lacks have left the log before their
+// repair. One may be a marker, whose transaction stays open until a replay.
+func (r *Repairer) missedTrimmed() bool {
+	return r.missed && r.lost == nil && len(r.assignment.Replicas) != 1 && r.missedFrom < r.target.Log.View().Start()
+}
 
 // Incomplete reports whether the producer and transaction state lacks batches
 // that a repair may yet bring back. Such a replica cannot recognize a retry or an
 // aborted record.
 func (r *Repairer) Incomplete() bool {
-	return r.needReplay || r.missed && len(r.assignment.Replicas) != 1 && r.Pending()
+	return r.needReplay || r.missedTrimmed() || r.missed && len(r.assignment.Replicas) != 1 && r.Pending()
 }
 
 // updateReplayMarker records on disk whether the state is incomplete. A restart
@@ -88,7 +100,7 @@ func (r *Repairer) installReplay(now mem.Now) bool {
 	r.target.Checkpoints.MarkChanged()
 	err := replay.Install()
 	r.replayed, r.needReplay, r.retryAt = nil, err != nil, 0
-	r.StateRebuilt()
+	r.noteMissed(retainedDamage(r.target.Log.View()))
 	if err != nil {
 		r.failed(err)
 		r.backOff(now)

@@ -81,6 +81,13 @@ func (t *transactions) end(i int, marker wire.Offset, commit bool) {
 	}
 }
 
+// ForgetOpenTxns drops the open transactions without an outcome.
+func (p *State) ForgetOpenTxns() {
+	if len(p.txns.view.open) > 0 {
+		p.txns.edit().open = nil
+	}
+}
+
 // Txns returns the current view of the transactions.
 func (p *State) Txns() *TxnView { return p.txns.view }
 
