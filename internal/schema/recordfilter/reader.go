@@ -23,7 +23,8 @@ type Reader struct {
 	key, value content
 	found      []Value
 	scratch    []byte
-	depth      int // of visit
+	depth      int      // of visit
+	nested     [][]byte // the parts of the levels that it is in
 }
 
 // A Value is what a field holds.
@@ -130,11 +131,10 @@ func (c *content) parse(stored []byte, hasRegistry bool) error {
 	case c.decoded.Err != nil:
 		return c.decoded.Err
 	case isComposite(text):
-		var valid bool
-		if c.parts, valid = recordjson.AppendParts(c.parts, text); !valid {
+		if !recordjson.IsValid(text) {
 			return errInvalid
 		}
-		c.document = text
+		c.document, c.parts = text, recordjson.AppendParts(c.parts, text)
 	case !hasRegistry && schemaregistry.IsFramed(stored):
 		return errNoRegistry
 	case !utf8.Valid(text) || bytes.ContainsFunc(text, isBinary):
@@ -176,9 +176,11 @@ func (r *Reader) visit(text []byte, path string, spread bool) {
 		r.found = append(r.found, Value{recordjson.Text(text), text[0] == '-' || '0' <= text[0] && text[0] <= '9'})
 	}
 	if r.depth < maxDepth && (path != "" && isComposite(text) || spread && text[0] == '[') {
-		parts, _ := recordjson.AppendParts(nil, text) // the whole document is valid
+		above := len(r.nested)
+		r.nested = recordjson.AppendParts(r.nested, text)
 		r.depth++
-		r.descend(text[0] == '{', parts, path, spread)
+		r.descend(text[0] == '{', r.nested[above:], path, spread)
 		r.depth--
+		r.nested = r.nested[:above]
 	}
 }

@@ -6,13 +6,11 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -125,33 +123,12 @@ func (l *Record) set(field string, v []byte) (err error) {
 	return err
 }
 
-// jsonParts is AppendParts that returns nil if v is not valid.
+// jsonParts returns the parts of v, or nil if it is not valid.
 func jsonParts(v []byte) [][]byte {
-	if parts, valid := AppendParts(make([][]byte, 0, 18), v); valid {
-		return parts
+	if IsValid(v) {
+		return AppendParts(make([][]byte, 0, 18), v)
 	}
 	return nil
-}
-
-// AppendParts appends the elements of a JSON array, or the alternating names and values
-// of an object, in their order. They alias v, which must begin with its bracket.
-func AppendParts(parts [][]byte, v []byte) (_ [][]byte, valid bool) {
-	s := scanners.Get().(*scanner)
-	defer scanners.Put(s)
-	s.input = *bytes.NewBuffer(v)
-	d := &s.decoder
-	d.Reset(&s.input, lenient)
-	d.ReadToken()
-	for next := d.PeekKind(); next != '}' && next != ']'; next = d.PeekKind() {
-		part, err := d.ReadValue()
-		if err != nil {
-			return parts, false
-		}
-		end := int(d.InputOffset())
-		parts = append(parts, v[end-len(part):end])
-	}
-	_, err := d.ReadToken()
-	return parts, err == nil && int(d.InputOffset()) == len(v)
 }
 
 // Text returns the content of a valid JSON string, and other JSON as it is. The result may alias v.
@@ -161,17 +138,6 @@ func Text(v []byte) []byte {
 	}
 	return v
 }
-
-type scanner struct {
-	input   bytes.Buffer
-	decoder jsontext.Decoder
-}
-
-var (
-	scanners = sync.Pool{New: func() any { return new(scanner) }}
-	// A header may be repeated, and a value that is JSON is stored whatever its escapes mean.
-	lenient = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
-)
 
 // jsonBytes reads a key, value or header. Null is nil, a string is its text,
 // {"base64":"…"} is binary, and anything else is its compact JSON.

@@ -2,34 +2,32 @@ package recordcsv
 
 import (
 	"regexp"
-	"strings"
 	"unicode/utf8"
 )
 
 var negativeNumber = regexp.MustCompile(`^-\d+(\.\d+)?([eE][-+]?\d+)?$`)
 
+// guard before a cell makes a spreadsheet take it as text.
+const guard = '\''
+
 // needsGuard reports whether a cell looks like a formula, or like one that has been guarded.
-func needsGuard(cell string) bool {
-	first, _ := utf8.DecodeRuneInString(strings.TrimLeft(cell, "' \n"))
-	switch first {
+func needsGuard(cell []byte) bool {
+	text := cell
+	for len(text) > 0 && (text[0] == guard || text[0] == ' ' || text[0] == '\n') {
+		text = text[1:]
+	}
+	switch first, _ := utf8.DecodeRune(text); first {
 	case '-':
-		return !negativeNumber.MatchString(cell)
+		return !negativeNumber.Match(cell)
 	case '=', '+', '@', '\t', '\r', '＝', '＋', '－', '＠':
 		return true
 	}
 	return false
 }
 
-func guard(cell string) string {
-	if needsGuard(cell) {
-		return "'" + cell
-	}
-	return cell
-}
-
-func unguard(cell string) string {
-	if rest, ok := strings.CutPrefix(cell, "'"); ok && needsGuard(rest) {
-		return rest
+func unguard(cell []byte) []byte {
+	if len(cell) > 0 && cell[0] == guard && needsGuard(cell[1:]) {
+		return cell[1:]
 	}
 	return cell
 }

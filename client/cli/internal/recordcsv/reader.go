@@ -115,7 +115,7 @@ func (r *Reader) encode(cells []string) error {
 		if name == "" {
 			continue
 		}
-		cell := []byte(unguard(cells[i]))
+		cell := unguard([]byte(cells[i]))
 		if err := textfile.CheckUTF8(cell); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package recordcsv
 
 import (
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -13,7 +14,7 @@ type Writer struct {
 	names  []string
 	fields []recordfilter.Field
 
-	cells []string
+	cell []byte // scratch
 }
 
 // NewWriter returns a writer of some fields, whose names are separated by commas.
@@ -31,62 +32,64 @@ func NewWriter(kind recordfilter.Kind, columns string) (*Writer, error) {
 }
 
 // AppendHeading appends the names of the columns.
-func (w *Writer) AppendHeading(dst []byte) []byte { return appendCells(dst, w.names) }
+func (w *Writer) AppendHeading(dst []byte) []byte {
+	for i, name := range w.names {
+		dst = w.appendCell(dst, i, []byte(name))
+	}
+	return dst
+}
 
 // AppendRow appends the reader's record. A field that cannot be read gets what Reader.Values
 // returns for it, and the first such error comes with the row.
 func (w *Writer) AppendRow(dst []byte, r *recordfilter.Reader) (_ []byte, first error) {
-	w.cells = w.cells[:0]
-	for _, field := range w.fields {
+	for i, field := range w.fields {
 		values, err := r.Values(field)
 		if first == nil {
 			first = err
 		}
-		w.cells = append(w.cells, guard(cellOf(values)))
+		w.cell = w.cell[:0]
+		for j, v := range values {
+			if j > 0 {
+				w.cell = append(w.cell, ", "...)
+			}
+			w.cell = appendText(w.cell, v.Text)
+		}
+		if needsGuard(w.cell) {
+			w.cell = slices.Insert(w.cell, 0, guard)
+		}
+		dst = w.appendCell(dst, i, w.cell)
 	}
-	return appendCells(dst, w.cells), first
+	return dst, first
 }
 
-// appendCells writes as encoding/csv does, which took a third of an export's time.
-func appendCells(dst []byte, cells []string) []byte {
-	for _, cell := range cells {
-		isEmptyLine := cell == "" && len(cells) == 1 // which readers skip
-		if !isEmptyLine && !strings.HasPrefix(cell, " ") && !strings.ContainsAny(cell, "\",\r\n") {
-			dst = append(append(dst, cell...), ',')
-			continue
-		}
+// appendCell writes as encoding/csv does, which took a third of an export's time.
+func (w *Writer) appendCell(dst []byte, column int, cell []byte) []byte {
+	isEmptyLine := len(cell) == 0 && len(w.fields) == 1 // which readers skip
+	if isEmptyLine || len(cell) > 0 && cell[0] == ' ' || slices.ContainsFunc(cell, needsQuotes) {
 		dst = append(dst, '"')
-		for _, c := range []byte(cell) {
+		for _, c := range cell {
 			if dst = append(dst, c); c == '"' {
 				dst = append(dst, c)
 			}
 		}
-		dst = append(dst, '"', ',')
+		dst = append(dst, '"')
+	} else {
+		dst = append(dst, cell...)
 	}
-	dst[len(dst)-1] = '\n'
-	return dst
+	if column == len(w.fields)-1 {
+		return append(dst, '\n')
+	}
+	return append(dst, ',')
 }
 
-func cellOf(values []recordfilter.Value) string {
-	if len(values) == 1 {
-		return textOf(values[0].Text)
+func needsQuotes(c byte) bool { return c == '"' || c == ',' || c == '\r' || c == '\n' }
+
+// appendText writes binary data as JSON lines do. So does it text that would drive a terminal.
+func appendText(dst, text []byte) []byte {
+	if slices.ContainsFunc(text, isControl) || !utf8.Valid(text) {
+		return recordjson.AppendBinary(dst, text)
 	}
-	texts := make([]string, len(values))
-	for i, v := range values {
-		texts[i] = textOf(v.Text)
-	}
-	return strings.Join(texts, ", ")
+	return append(dst, text...)
 }
 
-// textOf writes binary data as JSON lines do. So does it text that would drive a terminal.
-func textOf(b []byte) string {
-	for _, c := range b {
-		if c < ' ' && c != '\t' && c != '\n' && c != '\r' || c == 0x7f {
-			return string(recordjson.AppendBinary(nil, b))
-		}
-	}
-	if !utf8.Valid(b) {
-		return string(recordjson.AppendBinary(nil, b))
-	}
-	return string(b)
-}
+func isControl(c byte) bool { return c < ' ' && c != '\t' && c != '\n' && c != '\r' || c == 0x7f }

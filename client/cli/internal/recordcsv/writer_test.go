@@ -31,7 +31,7 @@ func TestWrittenTextIsNoFormulaAndComesBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		cells, err := csv.NewReader(bytes.NewReader(row)).Read()
-		if err != nil || len(cells) != 1 || unguard(cells[0]) != string(record.Key) {
+		if err != nil || len(cells) != 1 || string(unguard([]byte(cells[0]))) != string(record.Key) {
 			t.Fatalf("%q comes back as %q: %v", record.Key, cells, err)
 		}
 		_, notNumber := strconv.ParseFloat(cells[0], 64)
