@@ -36,17 +36,25 @@ func TestSchemaRegistry(t *testing.T) {
 	}
 	c := startCluster(t, 1)
 	c.env = append(c.env, "PYTHONPATH="+packages)
-	for _, topic := range []string{"avro", "plain-keys", "mixed-keys", "events", "by-record", "protobuf", "proto-text", "json"} {
+	for _, topic := range []string{"avro", "plain-keys", "mixed-keys", "events", "by-record", "protobuf", "proto-text", "json", "payments"} {
 		c.teralog("", "topic create "+topic)
 	}
-	registry, url := c.startRegistry()
+	inBroker := []string{"-Dapicurio.storage.kind=kafkasql", "-Dapicurio.kafkasql.bootstrap.servers=" + c.bootstrap, "-Dapicurio.kafkasql.consumer.poll.timeout=1000"}
+	registry, url := c.startRegistry(inBroker...)
+	_, payments := c.startRegistry()
+	withContexts := c.contextProxy(url, payments)
 	var written map[string][]map[string]any
-	c.must(exactDecoder(c.run("", "python3", "-B", "testdata/schemas/write.py", c.bootstrap, url)).Decode(&written))
+	c.must(exactDecoder(c.run("", "python3", "-B", "testdata/schemas/write.py", c.bootstrap, url, withContexts)).Decode(&written))
+	for _, topic := range []string{"payments", "avro"} {
+		c.checkDecoded(written[topic], topic, "--schema-registry", withContexts)
+	}
+	c.checkDecoded(written["payments"], "payments", "--schema-registry", withContexts+"/contexts/.pay")
+	delete(written, "payments")
 
 	// The registry has no other storage than the broker.
 	before := subjects(url)
 	c.must(registry.Kill())
-	_, url = c.startRegistry()
+	_, url = c.startRegistry(inBroker...)
 	c.eventually("the registry to reload its schemas", func() bool { return slices.Equal(subjects(url), before) })
 
 	for topic, want := range written {
@@ -94,10 +102,30 @@ func (c *cluster) faultyProxy(registry string) string {
 	return server.URL
 }
 
-// startRegistry returns the URL of Apicurio's Confluent-compatible API.
-func (c *cluster) startRegistry() (*launch.Process, string) {
-	args := []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx600m", "-Dquarkus.otel.sdk.disabled=true",
-		"-Dapicurio.storage.kind=kafkasql", "-Dapicurio.kafkasql.bootstrap.servers=" + c.bootstrap, "-Dapicurio.kafkasql.consumer.poll.timeout=1000"}
+// contextProxy returns the URL of a proxy that joins two registries, whose ids repeat, as the default
+// context and the context .pay. Apicurio has no contexts, so the proxy chooses as Confluent's registry does.
+func (c *cluster) contextProxy(standard, pay string) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/contexts" {
+			io.WriteString(w, `[".",".pay"]`)
+			return
+		}
+		path, inContext := strings.CutPrefix(r.URL.Path, "/contexts/.pay")
+		target := standard
+		if inContext || strings.Contains(path, ":.pay:") || slices.Contains(subjects(pay), r.URL.Query().Get("subject")) {
+			target = pay
+		}
+		to, _ := neturl.Parse(target)
+		r.URL.Path, r.URL.RawPath = strings.Replace(path, ":.pay:", "", 1), ""
+		httputil.NewSingleHostReverseProxy(to).ServeHTTP(w, r)
+	}))
+	c.Cleanup(server.Close)
+	return server.URL
+}
+
+// startRegistry returns the URL of Apicurio's Confluent-compatible API. Without properties, it stores in memory.
+func (c *cluster) startRegistry(properties ...string) (*launch.Process, string) {
+	args := append([]string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx600m", "-Dquarkus.otel.sdk.disabled=true"}, properties...)
 	addrs := c.freeAddresses(2)
 	for i, listener := range []string{"http", "management"} {
 		host, port, _ := net.SplitHostPort(addrs[i])

@@ -1,4 +1,4 @@
-"""Given brokers and a registry, writes records with Confluent's serializers.
+"""Given brokers, a registry and the same with a second context, writes records with Confluent's serializers.
 
 Prints each topic's records as the deserializers decode them, in the form of `teralog consume -o jsonl`.
 """
@@ -22,7 +22,7 @@ from confluent_kafka.serialization import SerializationContext
 from values import boolean, signed, text, tree
 
 faulthandler.dump_traceback_later(120)  # shows where it hangs, before the test ends it
-brokers, url = sys.argv[1:]
+brokers, url, with_contexts = sys.argv[1:]
 producer = Producer({"bootstrap.servers": brokers, "enable.idempotence": True})
 registry = SchemaRegistryClient({"url": url})
 expected = defaultdict(list)
@@ -99,6 +99,16 @@ for number, name in enumerate(["Placed", "Cancelled"], 1001):
 # The id is not under the subject that Teralog sends.
 by_record = avro("shop.Placed", events[0], conf={"subject.name.strategy": record_subject_name_strategy})
 write("by-record", unframed("k"), by_record({"id": 7}))
+
+# The ids in the context .pay are those of other schemas in the default context.
+pay, reader = (SchemaRegistryClient({"url": with_contexts + path}) for path in ["/contexts/.pay", ""])
+payment_key, payment = (
+    framed("AVRO", name, AvroSerializer(pay, json.dumps(avro_orders.record(name, **fields))), AvroDeserializer(reader))
+    for name, fields in {"pay.Key": {"number": "int"}, "pay.Payment": {"payer": "string", "cents": "long"}}.items()
+)
+write("payments", payment_key({"number": 7}), payment({"payer": "ann", "cents": 1230}))
+assert expected["payments"][0]["value"] == {"payer": "ann", "cents": 1230}
+assert "Payment" not in registry.get_schema(expected["payments"][0]["valueSchema"]["id"]).schema_str
 
 for message in protobuf_orders.TYPES:
     serializer, deserializer = ProtobufSerializer(message, registry), ProtobufDeserializer(message)
