@@ -44,7 +44,8 @@ func clusterApply(ctx context.Context, args []string, in io.Reader, out, notes i
 
 Shows how the cluster differs from FILE, and changes it to match. Nothing changes
 unless the whole file is valid. What FILE does not list stays, except with --prune.
-Deletions, and settings that remove records at once, need --yes.
+Deletions, and settings that remove records at once, need --yes. If a change of
+share.order releases waiting records, the command says so, and asks at a terminal.
 FILE may be - for standard input.
 
   teralog cluster apply cluster.conf --dry-run
@@ -55,9 +56,13 @@ FILE may be - for standard input.
 	f.onlyFlag(&file.Only)
 	f.BoolVar(&file.Prune, "prune", false, "delete the topics, settings, users, ACLs and quotas that FILE does not list")
 	dry := f.Bool("dry-run", false, "only check the file and show the difference")
-	yes := f.Bool("yes", false, "confirm the deletions of --prune, and settings that remove records at once")
+	yes := f.Bool("yes", false, "confirm the deletions of --prune, and settings that remove or release records")
 	return f.run(ctx, args, 1, 1, func(c *client.Client, args []string) (err error) {
-		if file.Name, file.Text, err = readClusterFile(args[0], interruptible(ctx, in)); err != nil {
+		source := in
+		if args[0] == "-" { // otherwise it would read ahead, and take the answer to a question
+			source = interruptible(ctx, in)
+		}
+		if file.Name, file.Text, err = readClusterFile(args[0], source); err != nil {
 			return usageError("%w", err)
 		}
 		plan, err := c.Operator().Plan(ctx, file)
@@ -71,6 +76,12 @@ FILE may be - for standard input.
 		for _, r := range removals {
 			fmt.Fprintln(notes, "warning:", printable(r.Text))
 		}
+		deletes := slices.ContainsFunc(plan.Changes, func(c client.FileChange) bool { return c.Action == "delete" })
+		stops := *dry || !*yes && (deletes || len(removals) > 0) // below, so there is nothing to ask
+		a := &announcer{in: in, notes: notes, yes: *yes}
+		if err := a.announce(ctx, releasesOfPlan(ctx, c, plan), stops, nil); err != nil {
+			return err
+		}
 		n := len(plan.Changes)
 		result := map[string]any{"changes": jsonArray(plan.Changes), "unlisted": plan.Unlisted, "result": tense(*dry, "dry_run", "applied")}
 		switch {
@@ -78,7 +89,7 @@ FILE may be - for standard input.
 			return f.report(result, "no changes")
 		case *dry:
 			return f.report(result, "changes to make: %d", n)
-		case !*yes && slices.ContainsFunc(plan.Changes, func(c client.FileChange) bool { return c.Action == "delete" }):
+		case !*yes && deletes:
 			return usageError("nothing was changed: deletions cannot be undone; confirm them with --yes")
 		case !*yes && len(removals) > 0:
 			return usageError("nothing was changed: the file would remove records at once, which cannot be undone; confirm with --yes")

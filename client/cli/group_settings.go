@@ -2,11 +2,16 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/rules/groupchange"
+	"github.com/teralog/teralog/internal/rules/topicchange"
+	"github.com/teralog/teralog/internal/text/textfile"
+	"github.com/teralog/teralog/internal/text/wiretext"
+	"github.com/teralog/teralog/wire"
 )
 
 const groupAlterHelp = `Usage: teralog group alter GROUP [flags]
@@ -38,13 +43,7 @@ func groupAlter(ctx context.Context, args []string, in io.Reader, out, notes io.
 		if change.Set, err = parseSettings(set); err != nil {
 			return err
 		}
-		consequences := groupchange.Consequences(change.Set, unset, func() (manageapi.Details, error) {
-			details, err := c.Operator().GroupDetails(ctx, name)
-			if err != nil {
-				return manageapi.Details{}, err
-			}
-			return shareDetails(details), nil
-		})
+		consequences := consequencesForGroup(ctx, c, name, change.Set, unset)
 		validate := func() error {
 			return c.Operator().AlterGroup(ctx, name, client.GroupChange{Set: change.Set, Unset: unset, ValidateOnly: true})
 		}
@@ -57,6 +56,35 @@ func groupAlter(ctx context.Context, args []string, in io.Reader, out, notes io.
 		result := map[string]string{"name": name, "result": tense(*dry, "dry_run", "altered")}
 		return f.report(result, "%s group %s", tense(*dry, "would alter", "altered"), printable(name))
 	})
+}
+
+func consequencesForGroup(ctx context.Context, c *client.Client, name string, set []wire.Setting, unset []string) []topicchange.Consequence {
+	return groupchange.Consequences(set, unset, func() (manageapi.Details, error) {
+		details, err := c.Operator().GroupDetails(ctx, name)
+		if err != nil {
+			return manageapi.Details{}, err
+		}
+		return shareDetails(details), nil
+	})
+}
+
+// releasesOfPlan says which records the changes of groups' settings in a plan release.
+func releasesOfPlan(ctx context.Context, c *client.Client, plan *client.FilePlan) (all []topicchange.Consequence) {
+	for _, change := range plan.Changes {
+		key, value, found := wiretext.ParseSettingChange(change.Detail)
+		if change.Kind != "group" || !found {
+			continue
+		}
+		set, unset := []wire.Setting{{Key: key, Value: value}}, []string(nil)
+		if change.Action == "delete" {
+			set, unset = nil, []string{key}
+		}
+		for _, release := range consequencesForGroup(ctx, c, textfile.Unquote(change.Name), set, unset) {
+			release.Text = fmt.Sprintf("Group %s: %s", change.Name, release.Text)
+			all = append(all, release)
+		}
+	}
+	return all
 }
 
 const groupSettingsHelp = `Usage: teralog group settings GROUP [flags]

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 )
 
@@ -63,6 +64,20 @@ func TestGroupAlterSaysWhatItReleases(t *testing.T) {
 	const effect = "releases 1 key with 1 waiting record, now blocked by dead letters (t/0@0)"
 	s.asks("group alter q -c share.order=key", effect)
 	s.asks("group alter q --unset share.order", effect)
+	const inFile = "Group q: This " + effect
+	file := func(text string) string { return testca.Write(t, t.TempDir(), "cluster.conf", []byte(text), 0o644) }
+	byKey := file("[group q]\nshare.order = key\n")
+	s.asks("cluster apply "+byKey, inFile)
+	for args, warns := range map[string]bool{
+		byKey + " --dry-run":                           true,
+		file("[group q]\n") + " --only groups --prune": true,
+		file("[group other]\nshare.order = key\n") + " --only groups --prune --dry-run": true,
+		file("[group q]\nshare.backoff.ms = 5s\n") + " --dry-run":                       false,
+	} {
+		if _, notes, _ := s.try("cluster apply "+args, nil); strings.Contains(notes, inFile) != warns {
+			t.Errorf("cluster apply %s notes %q; want a warning: %v", args, notes, warns)
+		}
+	}
 	s.outputHas("group settings q", "strict")
 	if _, notes, code := s.try("group alter q -c share.order=key", nil); code != 0 || !strings.Contains(notes, effect) {
 		t.Errorf("in a script: exit %d, %q; want success and a warning", code, notes)
