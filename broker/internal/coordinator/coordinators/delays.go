@@ -149,7 +149,11 @@ func (d *Delays) List(who *admission.Caller, req *wire.ListDelaysRequest, reply 
 		}
 		searched = topic
 	}
-	d.coordinator.List(*req, func(resp *wire.ListDelaysResponse, err error) {
+	readable := func(id wire.TopicID) bool {
+		t := d.node.Image().TopicByID(id)
+		return t != nil && who.May(wire.OpRead, wire.ResourceTopic, t.Name)
+	}
+	d.coordinator.List(*req, readable, func(resp *wire.ListDelaysResponse, err error) {
 		var bytes int64
 		if err == nil {
 			err = d.noteListing(who, resp.Records)

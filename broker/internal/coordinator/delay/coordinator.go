@@ -172,10 +172,11 @@ func (c *Coordinator) EndTxn(shard int32, producer wire.ProducerID, number int64
 	c.shards.DoAt(shard, func(m *machine) { m.endTxn(transaction{producer, number}, commit, done) }, done)
 }
 
-// List describes what is pending in one shard.
-func (c *Coordinator) List(req wire.ListDelaysRequest, done func(*wire.ListDelaysResponse, error)) {
+// List describes what is pending in one shard. Only records of the topics that readable accepts count
+// for req.Limit; nil accepts all. It runs on the shard's goroutine.
+func (c *Coordinator) List(req wire.ListDelaysRequest, readable func(wire.TopicID) bool, done func(*wire.ListDelaysResponse, error)) {
 	c.doCaughtUp(req.Shard, req.Topic, func(m *machine) {
-		resp := m.list(req)
+		resp := m.list(req, readable)
 		m.shard.Commit(func(err error) { done(resp, err) })
 	}, func(err error) { done(nil, err) })
 }

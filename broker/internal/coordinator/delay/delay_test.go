@@ -200,7 +200,7 @@ func TestScatteredDelays(t *testing.T) {
 	}
 	slices.SortFunc(want, func(a, b wire.DelayID) int { return rank{a.Due, a.Serial}.compare(rank{b.Due, b.Serial}) })
 	r.expect(wire.CodeOK, func(done func(error)) {
-		r.c.List(wire.ListDelaysRequest{Limit: 100}, func(l *wire.ListDelaysResponse, err error) {
+		r.c.List(wire.ListDelaysRequest{Limit: 100}, nil, func(l *wire.ListDelaysResponse, err error) {
 			if !slices.EqualFunc(l.Records, want[:100], func(p wire.PendingRecord, id wire.DelayID) bool { return p.ID == id }) || l.Targets[0].Pending != int64(len(want)) {
 				t.Errorf("listed %+v", l)
 			}

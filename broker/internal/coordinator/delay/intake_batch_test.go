@@ -333,7 +333,7 @@ func TestRequestsSeePostponedRecords(t *testing.T) {
 	}
 	var id wire.DelayID
 	search := func(done func(error)) {
-		r.c.List(wire.ListDelaysRequest{Topic: 2000, Search: &wire.Filter{Key: []byte("a")}}, func(resp *wire.ListDelaysResponse, err error) {
+		r.c.List(wire.ListDelaysRequest{Topic: 2000, Search: &wire.Filter{Key: []byte("a")}}, nil, func(resp *wire.ListDelaysResponse, err error) {
 			if err == nil && len(resp.Matches) == 1 {
 				id = resp.Matches[0].ID
 			}
@@ -362,7 +362,7 @@ func TestRequestsSeePostponedRecords(t *testing.T) {
 
 	r.requests = 0
 	await(roundTrip, wire.CodeOK, func(done func(error)) {
-		r.c.List(wire.ListDelaysRequest{Topic: 2001}, func(_ *wire.ListDelaysResponse, err error) { done(err) })
+		r.c.List(wire.ListDelaysRequest{Topic: 2001}, nil, func(_ *wire.ListDelaysResponse, err error) { done(err) })
 	})
 	if r.requests > 0 {
 		t.Errorf("a list of another topic took %d requests", r.requests)

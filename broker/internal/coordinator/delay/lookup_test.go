@@ -37,7 +37,7 @@ func testLookup(t *testing.T, key []byte) {
 	req := wire.ListDelaysRequest{Topic: 2000, Limit: 1000, Search: &wire.Filter{Key: key, Headers: wanted.Headers}}
 	for more := true; more; steps++ {
 		r.expect(wire.CodeOK, func(done func(error)) {
-			r.c.List(req, func(resp *wire.ListDelaysResponse, err error) {
+			r.c.List(req, nil, func(resp *wire.ListDelaysResponse, err error) {
 				for _, m := range resp.Matches {
 					if !slices.Contains(doomed, m.ID) {
 						got[m.ID] = m.Staged

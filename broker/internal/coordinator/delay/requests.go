@@ -127,7 +127,7 @@ func (s Schedule) checkSize(r *wire.Record, bodyBytes int) error {
 	return nil
 }
 
-func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
+func (m *machine) list(req wire.ListDelaysRequest, readable func(wire.TopicID) bool) *wire.ListDelaysResponse {
 	if req.Search != nil {
 		return m.lookup(req)
 	}
@@ -146,7 +146,10 @@ func (m *machine) list(req wire.ListDelaysRequest) *wire.ListDelaysResponse {
 		} else if len(t.denials) > 0 {
 			d.Blocked = errDenied.Error()
 		}
-		resp.Targets, pages = append(resp.Targets, d), append(pages, t.pages...)
+		resp.Targets = append(resp.Targets, d)
+		if req.Limit > 0 && (readable == nil || readable(t.id.Topic)) {
+			pages = append(pages, t.pages...)
+		}
 	}
 	if req.Limit > 0 {
 		resp.Records, resp.Paged = m.earliest(pages, req.After, int(req.Limit))

@@ -86,7 +86,7 @@ func TestDeniedRecordsAreListedWithTheirDueTime(t *testing.T) {
 	want := r.add(0, "denied", 0).Due
 	r.wantAfter(2*time.Second, 0)
 	r.expect(wire.CodeOK, func(done func(error)) {
-		r.c.List(wire.ListDelaysRequest{}, func(l *wire.ListDelaysResponse, err error) {
+		r.c.List(wire.ListDelaysRequest{}, nil, func(l *wire.ListDelaysResponse, err error) {
 			if got := l.Targets[0].NextDue; got != want {
 				t.Errorf("the next is due at %d, want %d", got, want)
 			}
