@@ -102,7 +102,7 @@ type WaitingKey struct {
 func (o Operator) GroupDetails(ctx context.Context, group string) (*GroupDetails, error) {
 	var resp wire.ManageResponse
 	var reported manageapi.Details
-	req := manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: group})
+	req := manageapi.Request(manageapi.GroupDetails, manageapi.DetailsRequest{Group: group})
 	err := o.coordinators.askGroup(ctx, "describe group", group, req, &resp)
 	if err == nil {
 		err = manageapi.Decode(resp.Body, &reported)

@@ -58,6 +58,10 @@ func TestLettersKeepTheirIdentityOverHTTP(t *testing.T) {
 				s.t.Errorf("%s gets %+v, want 2 letters that are a minute old", user, row)
 			}
 		}
+		u.get("dead-letters?topic=_dlq.pay&origins=0@2,1@1", 200, `"offset":"2"`, `!"offset":"1"`)
+		for _, bad := range []string{"1", "0@", "0@1,", "-1@0", "0@1@2", "0@99999999999999999999", "0@1,%201@2", "%EF%BC%91@0"} {
+			u.get("dead-letters?topic=_dlq.pay&origins="+bad, 400, "PARTITION@OFFSET")
+		}
 		u.get(fmt.Sprint("records?topic=_dlq.pay&limit=1&letter=", at[2]), 200, fmt.Sprintf(`"letter":%d,`, at[2]))
 		u.get(fmt.Sprint("value?topic=_dlq.pay&letter=", at[0]), 404, "is not waiting")
 		s.web(1, "alice").get(fmt.Sprint("value?topic=_dlq.pay&letter=", at[1]), 403)

@@ -34,6 +34,23 @@ func (q *workQueue) restartAll() {
 	q.kafkaClient = q.connect(1)
 }
 
+func TestListGroupsHidesTheProgressOfRedrives(t *testing.T) {
+	onCluster(t, 1, func(cluster *testcluster.Cluster, c *kafkaClient) {
+		q := newWorkQueue(cluster, c, nil, "share.order=strict")
+		q.put("a=paid")
+		w := q.worker("one")
+		w.expect(w.take(9), "0:a=paid")
+		w.settle(queue.Reject, 0, 0)
+		w.expect(w.take(9), "")
+		q.redrive("a", true)
+		must(q.admin.DescribeGroup(q.Context(), "_dlq.g"))
+		listed := call[protocol.ListGroupsResponse](c, protocol.ListGroups, new(protocol.ListGroupsRequest)).Groups
+		if len(listed) != 1 || listed[0].Group != "g" {
+			t.Errorf("got %+v, want only g", listed)
+		}
+	})
+}
+
 func TestKeysWaitBehindTheirDeadLetters(t *testing.T) {
 	testenv.Medium(t)
 	onCluster(t, 3, func(cluster *testcluster.Cluster, c *kafkaClient) {

@@ -320,7 +320,7 @@ func operationCases(x *subject) map[string]operationCase {
 				&p.ConsumerGroupDescribeRequest{Groups: names}),
 			viaKafka[p.ShareGroupDescribeResponse](p.ShareGroupDescribe, &p.ConsumerGroupDescribeRequest{Groups: names}),
 		}},
-		"group.details": {requests: []any{manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: name})}},
+		"group.details": {requests: []any{manageapi.Request(manageapi.GroupDetails, manageapi.DetailsRequest{Group: name})}},
 		"http.group":    {requests: []any{viaGet("/api/group?group=" + name)}},
 		"group.settings": {requests: []any{
 			manageapi.Request(manageapi.GroupSettings, manageapi.GroupRequest{Group: name}),
@@ -456,7 +456,7 @@ func operationCases(x *subject) map[string]operationCase {
 			viaGet("/api/brokers"),
 		}},
 		"cluster.health": {requests: []any{&wire.HealthRequest{}, viaGet("/api/health")}},
-		"cluster.events": {requests: []any{&wire.EventsRequest{}, viaGet("/events")}},
+		"cluster.events": {requests: []any{&wire.EventsRequest{}, viaGet("/events"), viaGet("/api/events")}},
 		"cluster.activity": {requests: []any{
 			manageapi.Request(manageapi.Measure, nil),
 			viaGet("/api/clients"),

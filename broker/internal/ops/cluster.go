@@ -24,7 +24,7 @@ var clusterOps = []*Operation{
 	{Name: "cluster.describe", Needs: Rights{Cluster: describe}, Kafka: keys{protocol.DescribeQuorum},
 		HTTP: routes{"/api/cluster", "/api/brokers"}, native: via(brokers, (*admin.Service).DescribeCluster)},
 	{Name: "cluster.health", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/health"}, native: handle(health)},
-	{Name: "cluster.events", Needs: Rights{Cluster: describe}, HTTP: routes{"/events"},
+	{Name: "cluster.events", Needs: Rights{Cluster: describe}, HTTP: routes{"/events", "/api/events"},
 		native: via(brokers, (*admin.Service).Events)},
 	{Name: "cluster.activity", Needs: Rights{Cluster: describe}, HTTP: routes{"/api/clients"},
 		native: viaJSON(traffic, (*activity.Service).Measure), actions: []any{manageapi.Measure}},

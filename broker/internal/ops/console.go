@@ -48,7 +48,7 @@ func (c *Call) Recovery() (any, error) {
 }
 
 // Cluster describes the brokers and their replication.
-func (c *Call) Cluster() (any, error) {
+func (c *Call) Cluster() (monitor.Cluster, error) {
 	return report(c, "cluster.describe", (*monitor.Reporter).Cluster)
 }
 

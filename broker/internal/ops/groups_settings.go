@@ -37,8 +37,8 @@ func checkGroupDetails(c *check, req *wire.ManageRequest) {
 	})
 }
 
-func (h groupHandlers) details(_ *admission.Caller, req manageapi.GroupRequest, done func(*manageapi.Details, error)) {
-	h.groups.Details(req.Group, done)
+func (h groupHandlers) details(_ *admission.Caller, req manageapi.DetailsRequest, done func(*manageapi.Details, error)) {
+	h.groups.Details(req, done)
 }
 
 // groupSettings reads and stores the settings of groups, which need not exist.

@@ -6,12 +6,19 @@ import "github.com/teralog/teralog/wire"
 const (
 	GroupSettings = "group-settings" // GroupRequest, []GroupSetting
 	AlterGroup    = "alter-group"    // AlterGroupRequest, an empty object
-	GroupDetails  = "group-details"  // GroupRequest, Details
+	GroupDetails  = "group-details"  // DetailsRequest, Details
 )
 
 // A GroupRequest names a group.
 type GroupRequest struct {
 	Group string `json:"group"`
+}
+
+// A DetailsRequest names a group, and selects the page of Details.Waiting.
+type DetailsRequest struct {
+	Group  string   `json:"group"`
+	Topics []string `json:"topics,omitempty"` // empty: all
+	Skip   uint32   `json:"skip,omitempty"`
 }
 
 // A GroupSetting is a value in force for a group.

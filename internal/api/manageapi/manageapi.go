@@ -69,6 +69,9 @@ type LettersReport struct {
 	Error  string    `json:"error"` // empty after a success
 }
 
+// MaxActivityRows bounds each list of an Activity, so that it fits a frame.
+const MaxActivityRows = 5000
+
 // A MeasureRequest asks for the activity during the next window. Zero values are defaults.
 type MeasureRequest struct {
 	WindowMillis  int64  `json:"window_ms"`

@@ -13,14 +13,14 @@ import (
 
 // Details returns a group's own settings, and for a share group the partitions whose stored
 // state lists unfinished records.
-func (c *Coordinator) Details(name string, done func(*manageapi.Details, error)) {
-	c.inGroup(name, failure(done), func(g *group) error {
-		settings, d := SettingsOf(c.config.Image(), name), new(manageapi.Details)
+func (c *Coordinator) Details(req manageapi.DetailsRequest, done func(*manageapi.Details, error)) {
+	c.inGroup(req.Group, failure(done), func(g *group) error {
+		settings, d := SettingsOf(c.config.Image(), req.Group), new(manageapi.Details)
 		d.Settings = slices.DeleteFunc(settings.Report(), func(s manageapi.GroupSetting) bool { return !s.Own })
 		if g, ok := g.kind.(*shareGroup); ok {
 			share := settings.Share()
 			d.ReadCommitted, d.Shares = share.ReadCommitted, g.summarize(share.MaxRecords)
-			d.Waiting = g.waitingKeys().longest
+			d.Waiting = pageOfKeys(g.listWaitingKeys(), req)
 		}
 		g.shard.Commit(result(done, d))
 		return nil

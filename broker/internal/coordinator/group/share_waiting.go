@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -16,35 +17,63 @@ const maxListedKeys = 100
 // waitingKeys sums up the keys of a strict queue that wait behind dead letters.
 type waitingKeys struct {
 	keys, records int64
-	longest       []manageapi.WaitingKey
-	expiring      string // a topic whose retention does not wait for their records
+	first         manageapi.WaitingKey // has waited longest
+	expiring      string               // a topic whose retention does not wait for their records
 }
 
-func (g *shareGroup) waitingKeys() (w waitingKeys) {
+type waitingKey struct {
+	manageapi.WaitingKey
+	topic    wire.TopicID
+	letterAt wire.Offset
+}
+
+// listWaitingKeys returns the keys in the order of their letters.
+func (g *shareGroup) listWaitingKeys() (all []waitingKey) {
 	if !SettingsOf(g.shard.config.Image(), g.name).Strict() {
-		return w
+		return nil
 	}
-	var letters []wire.Offset // parallel to w.longest
 	ids, states := g.states()
 	for moved, origin := range movedKeys(states) {
 		origin.Records += moved.Records
 	}
 	for _, id := range ids {
-		topic, before := g.shard.config.Cluster.TopicByID(id.Topic).Name, w.records
+		topic := g.shard.config.Cluster.TopicByID(id.Topic).Name
 		for _, p := range states[id].Parked {
-			if !p.Waiting {
-				continue
-			}
-			w.keys++
-			w.records += p.Records
-			if at, _ := slices.BinarySearch(letters, p.LetterAt); at < maxListedKeys {
+			if p.Waiting {
 				key := manageapi.WaitingKey{Topic: topic, Partition: id.Partition, Offset: p.Origin, Records: p.Records}
-				kept := min(len(letters), maxListedKeys-1)
-				letters, w.longest = slices.Insert(letters[:kept], at, p.LetterAt), slices.Insert(w.longest[:kept], at, key)
+				all = append(all, waitingKey{key, id.Topic, p.LetterAt})
 			}
 		}
-		if w.records > before && g.expires(id.Topic) {
-			w.expiring = topic
+	}
+	slices.SortFunc(all, func(a, b waitingKey) int {
+		return cmp.Or(cmp.Compare(a.letterAt, b.letterAt), cmp.Compare(a.topic, b.topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+	})
+	return all
+}
+
+// pageOfKeys returns the keys that req selects.
+func pageOfKeys(all []waitingKey, req manageapi.DetailsRequest) (page []manageapi.WaitingKey) {
+	topics := map[string]bool{}
+	for _, name := range req.Topics {
+		topics[name] = true
+	}
+	all = slices.DeleteFunc(all, func(k waitingKey) bool { return len(topics) > 0 && !topics[k.Topic] })
+	all = all[min(int64(req.Skip), int64(len(all))):]
+	for _, k := range all[:min(len(all), maxListedKeys)] {
+		page = append(page, k.WaitingKey)
+	}
+	return page
+}
+
+func (g *shareGroup) waitingKeys() (w waitingKeys) {
+	for i, k := range g.listWaitingKeys() {
+		if i == 0 {
+			w.first = k.WaitingKey
+		}
+		w.keys++
+		w.records += k.Records
+		if k.Records > 0 && w.expiring == "" && g.expires(k.topic) {
+			w.expiring = k.Topic
 		}
 	}
 	return w
@@ -60,9 +89,8 @@ func (w waitingKeys) report(r *health.Report, group string) {
 	if w.keys == 0 {
 		return
 	}
-	first := w.longest[0]
 	cause := fmt.Sprintf("keys of share group %q wait behind dead letters: %d, with %d later records, the first behind offset %d of %s/%d; redrive or discard the letters",
-		group, w.keys, w.records, first.Offset, first.Topic, first.Partition)
+		group, w.keys, w.records, w.first.Offset, w.first.Topic, w.first.Partition)
 	if w.expiring != "" {
 		cause += fmt.Sprintf(" before the retention of %s deletes those records, or name the group in its backlog.groups", w.expiring)
 	}

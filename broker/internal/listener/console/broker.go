@@ -90,9 +90,10 @@ func (b *Broker) featureRoutes() []Route {
 	return slices.Concat(b.lookupRoutes(), b.groupRoutes(), []Route{
 		{Path: "/api/delays", Params: []string{"topic", "key", "encoding", "after"}, Page: "delays", Serve: b.listDelays},
 		{Path: "/api/transactions", Params: []string{"find", "skip"}, Page: "transactions", Serve: b.listTxns},
-		{Path: "/api/clients", Params: []string{"find"}, Page: "clients", Serve: b.listClients},
+		{Path: "/api/clients", Params: []string{"find", "skip"}, Page: "clients", Serve: b.listClients},
 		{Path: "/api/mirrors", Page: "mirrors", Serve: b.listMirrors},
-		{Path: "/api/cluster", Page: "cluster", Serve: func(q *Query) (any, error) { return q.ops.Cluster() }},
+		{Path: "/api/cluster", Params: []string{"find", "skip"}, Page: "cluster", Serve: b.showCluster},
+		{Path: "/api/events", Params: []string{"find", "skip"}, Page: "events", Serve: b.listEvents},
 	}, b.Features, []Route{
 		{Path: "/api/backup-jobs", Page: "backups", Serve: b.listBackupJobs},
 		{Path: "/api/backups", Serve: b.listBackups},

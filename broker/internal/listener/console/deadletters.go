@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -56,10 +58,35 @@ type letterList struct {
 	topic    string
 	from     wire.Offset
 	selector *recordfilter.Selector
-	inOrder  bool // no letter has been rewritten
+	origins  map[letterOrigin]bool // empty: all
+	inOrder  bool                  // no letter has been rewritten
 
 	letters []DeadLetter
 	rest    wire.Offset // the lowest offset of a letter for a later page, or noOffset
+}
+
+// A letterOrigin is the place of the record that has become a letter.
+type letterOrigin struct {
+	partition int32
+	offset    wire.Offset
+}
+
+// originsParam reads a list such as 0@7,1@12.
+func (q *Query) originsParam() map[letterOrigin]bool {
+	all := map[letterOrigin]bool{}
+	if q.Text("origins") == "" {
+		return all
+	}
+	for text := range strings.SplitSeq(q.Text("origins"), ",") {
+		before, after, _ := strings.Cut(text, "@")
+		partition, partitionErr := strconv.ParseUint(before, 10, 31)
+		offset, offsetErr := strconv.ParseUint(after, 10, 63)
+		if partitionErr != nil || offsetErr != nil {
+			q.fail("origins has %.40q; expected a list of PARTITION@OFFSET, such as 0@7,1@12", text)
+		}
+		all[letterOrigin{int32(partition), wire.Offset(offset)}] = true
+	}
+	return all
 }
 
 const noOffset wire.Offset = math.MaxInt64
@@ -67,6 +94,7 @@ const noOffset wire.Offset = math.MaxInt64
 func (b *Broker) listDeadLetters(q *Query) (any, error) {
 	page := new(DeadLetterPage)
 	list := letterList{from: wire.Offset(q.Number("offset", 0, math.MaxInt64, 0)), selector: q.filterParam(recordfilter.Letter), letters: []DeadLetter{}, rest: noOffset}
+	list.origins = q.originsParam()
 	resume := wire.Offset(q.Number("resume", 0, math.MaxInt64, 0))
 	return page, b.withTopic(q, func(t *coord.Topic) error {
 		handled := b.handledLetters(q, t) // first, so that the reader covers the copies of those that stayed
@@ -120,6 +148,9 @@ func (list *letterList) add(stored storedLetter) error {
 	record.Offset = l.Position
 	if e, sealed := handlertopic.Open(*stored.Record); sealed {
 		record, l.Edited = &recordfilter.Record{Record: e.Record, Topic: e.Topic, Partition: e.Partition, Reason: e.Reason}, e.Edited
+	}
+	if len(list.origins) > 0 && !list.origins[letterOrigin{record.Partition, record.Offset}] {
+		return nil
 	}
 	if selected, err := list.selector.Selects(record); !selected {
 		return Unavailable(err)

@@ -3,6 +3,8 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/ops"
@@ -54,7 +56,7 @@ type GroupPage struct {
 	Now            int64            `json:"now"` // Unix milliseconds
 
 	Settings []manageapi.GroupSetting `json:"settings,omitempty"` // the group's own
-	Waiting  []manageapi.WaitingKey   `json:"waiting,omitempty"`  // those that have waited longest
+	Waiting  []manageapi.WaitingKey   `json:"waiting,omitempty"`  // a page, the longest wait first
 	Reasons  []groupwhy.Reason        `json:"reasons,omitempty"`
 
 	WaitingKeys     int64  `json:"waiting_keys,omitempty"`      // all of them
@@ -96,10 +98,10 @@ type lagSample struct {
 func (b *Broker) groupRoutes() []Route {
 	return []Route{
 		{Path: "/api/groups", Params: []string{"find", "skip"}, Page: "groups", Serve: b.listGroups},
-		{Path: "/api/group", Params: []string{"group", "find", "skip"}, Serve: b.showGroup},
+		{Path: "/api/group", Params: []string{"group", "find", "skip", "skip_keys"}, Serve: b.showGroup},
 		{Path: "/api/topic-groups", Params: []string{"topic"}, Serve: b.listTopicGroups},
 		{Path: "/api/dead-letter-topics", Page: "dead-letters", Serve: b.listDeadLetterTopics},
-		{Path: "/api/dead-letters", Params: []string{"topic", "offset", "filter", "resume"}, Serve: b.listDeadLetters},
+		{Path: "/api/dead-letters", Params: []string{"topic", "offset", "filter", "origins", "resume"}, Serve: b.listDeadLetters},
 	}
 }
 
@@ -158,7 +160,7 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 		return nil, err
 	}
 	page := b.groupPage(q, d)
-	details, err := b.addDetails(q, page)
+	details, err := b.addDetails(q, page, d.Partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -167,10 +169,16 @@ func (b *Broker) showGroup(q *Query) (any, error) {
 }
 
 // addDetails adds the settings, and the states of a share group. Only the page of a share group needs them.
-func (b *Broker) addDetails(q *Query, page *GroupPage) (manageapi.Details, error) {
+func (b *Broker) addDetails(q *Query, page *GroupPage, visible []wire.GroupPartition) (manageapi.Details, error) {
 	var resp wire.ManageResponse
 	var details manageapi.Details
-	t, req := b.Image().TopicByID(coord.GroupsTopic), manageapi.Request(manageapi.GroupDetails, manageapi.GroupRequest{Group: page.Name})
+	body := manageapi.DetailsRequest{Group: page.Name, Skip: uint32(q.Number("skip_keys", 0, math.MaxInt32, 0))}
+	topics := map[string]bool{} // so that the keys of hidden topics take no room on the page
+	for _, p := range visible {
+		topics[p.Topic] = true
+	}
+	body.Topics = slices.Sorted(maps.Keys(topics))
+	t, req := b.Image().TopicByID(coord.GroupsTopic), manageapi.Request(manageapi.GroupDetails, body)
 	err := q.ops.AskShard(t, wire.ShardOf(page.Name, len(t.Partitions)), req, &resp)
 	if err != nil && page.Kind != "share" {
 		return details, nil

@@ -1,13 +1,17 @@
 package console
 
 import (
-	"encoding/json"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/ops"
+	"github.com/teralog/teralog/broker/internal/ops/monitor"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/wire"
 )
+
+const maxClusterRows = 100
 
 // Health is the response of /api/health.
 type Health struct {
@@ -63,11 +67,41 @@ func (b *Broker) listBrokers(q *Query) (any, error) {
 	return list, err
 }
 
+// clientList is the response of /api/clients, with a page of the clients that match.
+type clientList struct {
+	manageapi.Activity
+	Count  int  `json:"client_count"`
+	Capped bool `json:"capped"` // only a search finds the less busy ones
+}
+
 // listClients measures for two seconds.
 func (b *Broker) listClients(q *Query) (any, error) {
 	var resp wire.ManageResponse
-	err := b.ask(q, b.Node, manageapi.Request(manageapi.Measure, manageapi.MeasureRequest{WindowMillis: 2000, Limit: maxRows, Match: q.Text("find")}), &resp)
-	return json.RawMessage(resp.Body), err
+	var list clientList
+	req := manageapi.MeasureRequest{WindowMillis: 2000, Match: strings.TrimSpace(q.Text("find"))}
+	if err := b.ask(q, b.Node, manageapi.Request(manageapi.Measure, req), &resp); err != nil {
+		return nil, err
+	}
+	err := manageapi.Decode(resp.Body, &list.Activity)
+	list.Count, list.Capped = len(list.Clients), len(list.Clients) == manageapi.MaxActivityRows
+	list.Clients, list.Topics, list.Partitions = pageOf(q, list.Clients, maxRows), pageOf(q, list.Topics, maxRows), pageOf(q, list.Partitions, maxRows)
+	return list, err
+}
+
+// A ClusterPage holds a page of the degraded partitions that match, and one of the followers.
+type ClusterPage struct {
+	monitor.Cluster
+	DegradedCount int `json:"degraded_count"`
+	FollowerCount int `json:"follower_count"`
+}
+
+func (b *Broker) showCluster(q *Query) (any, error) {
+	c, err := q.ops.Cluster()
+	c.Degraded = slices.DeleteFunc(c.Degraded, func(p monitor.DegradedPartition) bool { return !q.finds(fmt.Sprintf("%s/%d", p.Topic, p.Partition)) })
+	c.Followers = slices.DeleteFunc(c.Followers, func(f monitor.Follower) bool { return !q.finds(fmt.Sprintf("%s/%d", f.Topic, f.Partition)) })
+	page := ClusterPage{c, len(c.Degraded), len(c.Followers)}
+	page.Degraded, page.Followers = pageOf(q, c.Degraded, maxClusterRows), pageOf(q, c.Followers, maxClusterRows)
+	return page, err
 }
 
 func (b *Broker) overview(q *Query) (any, error) {

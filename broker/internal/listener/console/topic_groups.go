@@ -17,7 +17,7 @@ func (b *Broker) listTopicGroups(q *Query) (any, error) {
 	all, incomplete := b.groupsFor(q.ops)
 	list, deadline := GroupList{Groups: []Group{}, Incomplete: incomplete}, b.Now().Mono+maxSearchTime
 	for _, g := range all {
-		if b.Now().Mono > deadline || len(list.Groups) == maxRows || q.Context().Err() != nil {
+		if b.Now().Mono > deadline || q.Context().Err() != nil {
 			list.Incomplete = true
 			break
 		}

@@ -19,7 +19,7 @@ const (
 type txnPage struct {
 	Transactions []shownTxn `json:"transactions"`
 	Total        int        `json:"total"`
-	Incomplete   bool       `json:"incomplete"` // a coordinator did not respond, or had more
+	Incomplete   bool       `json:"incomplete"` // a coordinator did not respond
 }
 
 type shownTxn struct {
@@ -36,16 +36,18 @@ func (b *Broker) openTxns(q *Query) (all []wire.TxnDescription, incomplete bool)
 	if shards == nil {
 		return nil, false
 	}
-	responses := make([]wire.ListTxnsResponse, len(shards.States))
-	errs := task.Parallel(len(responses), func(i int) error {
-		req := &wire.ListTxnsRequest{Shard: int32(i), ActiveOnly: true}
-		return q.ops.AskShard(shards, req.Shard, req, &responses[i])
+	found := make([][]wire.TxnDescription, len(shards.States))
+	errs := task.Parallel(len(found), func(i int) error {
+		for req := (wire.ListTxnsRequest{Shard: int32(i), ActiveOnly: true}); ; {
+			var resp wire.ListTxnsResponse
+			err := q.ops.AskShard(shards, req.Shard, new(req), &resp)
+			found[i], req.After = append(found[i], resp.Txns...), resp.Next
+			if err != nil || resp.Next == "" {
+				return err
+			}
+		}
 	})
-	for i, resp := range responses {
-		incomplete = incomplete || errs[i] != nil || resp.Next != ""
-		all = append(all, resp.Txns...)
-	}
-	return all, incomplete
+	return slices.Concat(found...), cmp.Or(errs...) != nil
 }
 
 func (b *Broker) listTxns(q *Query) (any, error) {

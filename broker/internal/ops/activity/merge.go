@@ -84,6 +84,6 @@ func first[K comparable, T any](rows map[K]T, limit int, order func(a, b T) int)
 
 // selectTenants keeps the first rows that match.
 func selectTenants(req manageapi.MeasureRequest, rows []manageapi.TenantRow) []manageapi.TenantRow {
-	rows = slices.DeleteFunc(rows, func(r manageapi.TenantRow) bool { return !strings.Contains(r.Tenant, req.Match) })
+	rows = slices.DeleteFunc(rows, func(r manageapi.TenantRow) bool { return !matches(r.Tenant, req) })
 	return rows[:min(len(rows), cmp.Or(req.Limit, maxRows))]
 }

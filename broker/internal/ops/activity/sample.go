@@ -44,7 +44,7 @@ func (s sample) since(old sample, req manageapi.MeasureRequest) (a manageapi.Act
 			row.BytesIn, row.Records = rate(l.appended, was.appended), rate(int64(l.end), int64(was.end))
 		}
 		add(&a.Total, row.Rates)
-		if row.Rates != (manageapi.Rates{}) && strings.Contains(l.topic, req.Match) {
+		if row.Rates != (manageapi.Rates{}) && matches(l.topic, req) {
 			a.Partitions = append(a.Partitions, row)
 			a.Topics = append(a.Topics, manageapi.LogRow{Topic: l.topic, Partition: -1, Node: wire.NoNode, Rates: row.Rates})
 		}
@@ -58,11 +58,15 @@ func (s sample) since(old sample, req manageapi.MeasureRequest) (a manageapi.Act
 		}
 		add(&a.Total, manageapi.Rates{Requests: row.Requests})
 		a.Connections += row.Connections
-		if (c.open || row.Rates != manageapi.Rates{}) && strings.Contains(describe(row.Identity), req.Match) {
+		if (c.open || row.Rates != manageapi.Rates{}) && matches(describe(row.Identity), req) {
 			a.Clients = append(a.Clients, row)
 		}
 	}
 	return a
+}
+
+func matches(text string, req manageapi.MeasureRequest) bool {
+	return req.Match == "" || strings.Contains(strings.ToLower(text), strings.ToLower(req.Match))
 }
 
 func identity(who *admission.Caller, withPort bool) manageapi.Identity {

@@ -40,6 +40,7 @@ func TestRatesOfACluster(t *testing.T) {
 	f(a.Partitions, "[{b 0 1 {0 220 0 0}} {a 1 2 {200 0 2 0}} {a 0 1 {50 0 0.5 0}}]")
 	f(a.Clients, "[{{u  10.0.0.1   false} 1 [1 2] {20 0 0 2}}]")
 	f(measure(manageapi.MeasureRequest{SortBy: "in", Limit: 1}).Partitions, "[{a 1 2 {200 0 2 0}}]")
+	f(measure(manageapi.MeasureRequest{Match: "B"}).Topics, "[{b -1 -1 {0 220 0 0}}]")
 	f(measure(manageapi.MeasureRequest{PerConnection: true, Match: ":2"}).Clients, "[{{u  10.0.0.1:2   false} 0 [2] {10 0 0 1}}]")
 }
 

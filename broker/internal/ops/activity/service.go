@@ -17,8 +17,8 @@ import (
 const (
 	minWindow, maxWindow = 100 * time.Millisecond, 10 * time.Second // well below the time-out of calls between brokers
 
-	maxRows         = 5000 // of each list, so that a response fits a frame
-	maxMeasurements = 16   // in progress on one broker
+	maxRows         = manageapi.MaxActivityRows
+	maxMeasurements = 16 // in progress on one broker
 )
 
 var errBusy error = &wire.Error{Code: wire.CodeBusy, Message: "too many measurements are in progress", RetryAfter: time.Second}

@@ -11,10 +11,7 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// maxClusterRows bounds the partitions and followers on the cluster page.
-const maxClusterRows = 100
-
-// Cluster is the response of /api/cluster.
+// Cluster is what /api/cluster shows a page of.
 type Cluster struct {
 	Now        int64          `json:"now"` // monotonic milliseconds, for rates
 	Node       wire.NodeID    `json:"node"`
@@ -127,7 +124,7 @@ func degradedRows(image *coord.Image) []DegradedPartition {
 		}
 	}
 	slices.SortStableFunc(rows, func(a, b DegradedPartition) int { return cmp.Compare(len(a.ISR), len(b.ISR)) })
-	return rows[:min(len(rows), maxClusterRows)]
+	return rows
 }
 
 func followerRows(set *repl.Set) []Follower {
@@ -135,7 +132,7 @@ func followerRows(set *repl.Set) []Follower {
 	// By whole seconds, so that healthy rows keep their places between refreshes.
 	slices.SortStableFunc(all, func(a, b metrics.Follower) int { return cmp.Compare(b.Lag/time.Second, a.Lag/time.Second) })
 	rows := []Follower{}
-	for _, f := range all[:min(len(all), maxClusterRows)] {
+	for _, f := range all {
 		rows = append(rows, Follower{f.Partition.Topic(), f.Partition.ID().Partition, f.Node, f.InSync, f.End, f.HighWatermark, f.LagRecords, f.Lag.Seconds()})
 	}
 	return rows

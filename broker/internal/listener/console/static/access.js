@@ -1,6 +1,6 @@
 // Users and ACLs.
 import { h, say, counted } from "./dom.js";
-import { heading, finder, pager, sections, table, refreshing } from "./live.js";
+import { heading, finder, pager, sections, table, drawTogether, refreshing } from "./live.js";
 
 export default function () {
   const pages = pager(500, () => refresh()), find = finder("user or resource", pages.restart), summary = h("p", { class: "summary" });
@@ -21,9 +21,7 @@ export default function () {
   ], JSON.stringify, "No ACLs.");
   const { notice, refresh, tick } = refreshing("/api/access", () => ({ find: find.value, skip: pages.skip }), (page) => {
     open.hidden = page.enforced;
-    users.draw(page.users, find.value);
-    acls.draw(page.acls, find.value);
-    pages.draw(Math.max(page.user_count, page.acl_count));
+    drawTogether(pages, find.value, [users, page.users, page.user_count], [acls, page.acls, page.acl_count]);
     say(summary, `${counted(page.user_count, "user")} and ${counted(page.acl_count, "ACL")}. A denial overrides every allowance.`);
   }, 10_000);
   return { element: h("div", {}, heading("Users and ACLs", find), notice, open, sections({ Users: users, ACLs: acls }), pages.element, summary), tick };

@@ -1,12 +1,13 @@
 // The cluster page: brokers, partitions that lack replicas, and this broker's followers.
 import { h, say, keyed, count, byteRate, duration } from "./dom.js";
-import { heading, sections, pagedTable, refreshing } from "./live.js";
+import { heading, sections, finder, pager, table, pagedTable, drawTogether, refreshing } from "./live.js";
 
 const known = (n, format = count) => (n < 0 ? "unknown" : format(n));
 const name = (row) => `${row.topic}/${row.partition}`;
 
 export default function () {
   let last = null;
+  const pages = pager(100, () => refresh()), find = finder("topic or partition", pages.restart);
   const facts = h("dl", { class: "facts panel" });
   const brokers = pagedTable([
     { title: "Node", text: (b) => (b.node === last.node ? `${b.node} (this one)` : b.node) },
@@ -18,13 +19,13 @@ export default function () {
     { title: "Replicas", number: true, text: (b) => count(b.replicas) },
     { title: "In sync", number: true, text: (b) => count(b.in_sync), bad: (b) => b.in_sync < b.replicas },
   ], (b) => b.node, "Brokers register after teralog cluster upgrade.");
-  const degraded = pagedTable([
+  const degraded = table([
     { title: "Partition", wrap: true, text: name },
     { title: "Leader", text: (p) => (p.leader < 0 ? "none" : p.leader), bad: (p) => p.leader < 0 },
     { title: "Replicas", text: (p) => p.replicas.join(", ") },
     { title: "In sync", text: (p) => p.isr.join(", ") || "none" },
   ], name, "All replicas are in sync.");
-  const followers = pagedTable([
+  const followers = table([
     { title: "Partition", wrap: true, text: name },
     { title: "Node", text: (f) => f.node },
     { title: "In sync", text: (f) => (f.in_sync ? "yes" : "no"), bad: (f) => !f.in_sync },
@@ -49,11 +50,10 @@ export default function () {
     ], (f) => f[0], (f) => h("div", {}, h("dt", {}, f[0]), h("dd")), (e, f) => say(e.lastChild, f[1]));
     last = c;
     brokers.draw(c.brokers);
-    degraded.draw(c.degraded);
-    followers.draw(c.followers);
+    drawTogether(pages, find.value, [degraded, c.degraded, c.degraded_count], [followers, c.followers, c.follower_count]);
   }
 
-  const { notice, tick } = refreshing("/api/cluster", () => ({}), draw);
-  const tables = sections({ Brokers: brokers, "Under-replicated partitions, up to 100": degraded, "Followers of this broker, the 100 slowest": followers });
-  return { element: h("div", {}, heading("Cluster"), notice, facts, tables), tick };
+  const { notice, refresh, tick } = refreshing("/api/cluster", () => ({ find: find.value, skip: pages.skip }), draw);
+  const tables = sections({ Brokers: brokers, "Under-replicated partitions": degraded, "Followers of this broker, slowest first": followers });
+  return { element: h("div", {}, heading("Cluster", find), notice, facts, tables, pages.element), tick };
 }

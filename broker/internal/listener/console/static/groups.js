@@ -6,6 +6,7 @@ import { actionButton } from "./dialog.js";
 import { alterGroup, seek } from "./actions.js";
 import { shown } from "./bytes.js";
 import { lettersOf } from "./dead-letters.js";
+import { filterForm } from "./filter.js";
 import { origin } from "./letter-actions.js";
 
 const lagColumns = [
@@ -50,17 +51,17 @@ function partitionTable(kind) {
 
 const letterOf = (k) => `${k.topic}/${k.partition}@${k.offset}`;
 
-// The keys come from the oldest dead letters, which takes the right to read them. Each read may
+// The keys come from their dead letters, which takes the right to read them. Each read may
 // be audited, so it is repeated only for a letter that has not been looked for.
 function keyNames() {
   const names = new Map();
   return async ({ waiting, dead_letter_topic: topic }) => {
-    if (waiting.every((k) => names.has(letterOf(k)))) return names;
-    for (const k of waiting) names.set(letterOf(k), names.get(letterOf(k)));
-    for (let pages = 0, from = {}; pages < 4; pages++) {
-      const page = await ask("/api/dead-letters", { topic, ...from }).catch(() => ({ letters: [] }));
+    const fresh = waiting.filter((k) => k.offset >= 0 && !names.has(letterOf(k))), origins = fresh.map((k) => `${k.partition}@${k.offset}`).join();
+    for (const k of fresh) names.set(letterOf(k), undefined);
+    for (let pages = 0, from = {}; origins && pages < 4; pages++) {
+      const page = await ask("/api/dead-letters", { topic, origins, ...from }).catch(() => ({ letters: [] }));
       for (const l of page.letters) if (names.has(origin(l))) names.set(origin(l), shown(l.key));
-      if (!page.more) break;
+      if (!page.more || fresh.every((k) => names.get(letterOf(k)) !== undefined)) break;
       from = { offset: page.next, resume: page.resume };
     }
     return names;
@@ -69,13 +70,13 @@ function keyNames() {
 
 function waitingTable() {
   const place = (k) => `${k.topic}/${k.partition}`;
-  return pagedTable([
+  return table([
     { title: "Key", wrap: true, text: (k) => k.key ?? "–" },
     { title: "Partition", wrap: true, text: place },
     { title: "Behind the dead letter of", text: (k) => (k.offset < 0 ? "a lost record" : `offset ${count(k.offset)}`),
       link: (k) => lettersOf(k.letters, { filter: k.offset < 0 ? "" : `offset=${k.offset}` }) },
     { title: "Waiting records", number: true, text: (k) => count(k.records) },
-  ], (k) => `${place(k)}/${k.offset}/${k.rank}`, "None.");
+  ], (k) => `${place(k)}/${k.offset}/${k.rank}`, "No further keys.");
 }
 
 function oneGroup(name) {
@@ -100,17 +101,23 @@ function oneGroup(name) {
   };
   const summary = h("p", { class: "summary" }), reasons = reasonList();
   const keys = waitingTable(), namesOf = keyNames(), blocked = h("span"), letters = h("a", {}, "Open the dead letters");
-  const waiting = h("section", { hidden: true }, h("h2", {}, "Blocked keys"), h("p", { class: "summary" }, blocked, letters), keys.element);
+  // The coordinator knows only hashes, so the search for a key is one for its letter.
+  const keyPages = pager(100, () => refresh()), keySearch = h("div");
+  const waiting = h("section", { hidden: true }, h("h2", {}, "Blocked keys"), h("p", { class: "summary" }, blocked, letters), keySearch, keys.element, keyPages.element);
+  let latest = null; // response
   const pages = pager(200, () => refresh()), find = finder("partition or member", pages.restart), search = h("div", { class: "controls find" }, find);
   let partitions = partitionTable("consumer");
-  const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name, find: find.value, skip: pages.skip }), (g) => {
+  const { notice, refresh, tick } = refreshing("/api/group", () => ({ group: name, find: find.value, skip: pages.skip, skip_keys: keyPages.skip }), (g) => {
     reasons.draw(g.reasons?.filter((r) => !r.kind.startsWith("waiting_key"))); // the table has those
-    waiting.hidden = !g.waiting;
+    latest = g;
+    waiting.hidden = !g.waiting && !keyPages.skip;
+    keyPages.draw(g.waiting_keys ?? 0);
     if (g.waiting) {
-      say(blocked, `Dead letters block ${counted(g.waiting_keys, "key")}${g.waiting_keys > g.waiting.length ? `; these ${g.waiting.length} have waited longest` : ""}. `);
+      say(blocked, `Dead letters block ${counted(g.waiting_keys, "key")}. `);
       letters.href = lettersOf(g.dead_letter_topic);
-      namesOf(g).then((names) => keys.draw(g.waiting.map((k, rank) => ({ ...k, rank, key: names.get(letterOf(k)), letters: g.dead_letter_topic }))));
-    }
+      if (g.waiting_keys > 20 && !keySearch.firstChild) keySearch.append(filterForm(lettersOf(g.dead_letter_topic), new URLSearchParams()));
+      namesOf(g).then((names) => keys.draw(latest.waiting?.map((k, rank) => ({ ...k, rank, key: names.get(letterOf(k)), letters: g.dead_letter_topic }))));
+    } else keys.draw([]);
     if (g.kind !== partitions.kind) {
       const next = partitionTable(g.kind);
       partitions.element.replaceWith(next.element);

@@ -39,6 +39,16 @@ export function pageLinks(first) {
 // sections puts each table of an object under its key as a title.
 export const sections = (tables) => Object.entries(tables).map(([title, t]) => h("section", { class: "titled" }, h("h2", {}, title), t.element));
 
+// drawTogether draws the tables that share a pager and a search, each given as [table, rows, total].
+// A list that has ended on an earlier page is hidden, since it would claim to be empty.
+export function drawTogether(pages, searched, ...lists) {
+  for (const [t, rows, total] of lists) {
+    t.draw(rows, searched);
+    t.element.closest("section").hidden = pages.skip > 0 && pages.skip >= total;
+  }
+  pages.draw(Math.max(...lists.map(([, , total]) => total)));
+}
+
 export const noMatch = "Nothing matches the search.";
 
 // table returns an element and a function that draws one page of rows, which may be the result of a search.

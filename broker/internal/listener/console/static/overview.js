@@ -3,6 +3,7 @@ import { h, say, keyed, bytes, byteRate, amount, count, counted, duration, momen
 import { chart } from "./chart.js";
 import { pagedTable } from "./live.js";
 import { cluster, history } from "./brokers.js";
+import { fieldsOf } from "./events.js";
 import { findings, problems, showFindings } from "./health.js";
 
 const span = 5 * 60 * 1000; // ms that the charts show
@@ -48,7 +49,7 @@ export function overview() {
   const limits = h("ul", { class: "meters" }), directories = h("ul", { class: "meters" });
   const refused = h("tbody"), recovery = h("ol", { class: "lines" }), events = h("ol", { class: "lines events" });
   const start = h("p", { class: "lead" });
-  const eventsPanel = panel("Events", "of all brokers, newest first", events);
+  const eventsPanel = panel("Events", ["the latest of each broker; ", h("a", { href: "#/events" }, "see all")], events);
   const brokers = pagedTable(brokerColumns, (b) => b.node, "No broker has responded yet.");
   const choice = h("select", { "aria-label": "Broker", onchange: () => tick(local) });
   let local = null; // the overview of the broker that serves the page
@@ -167,8 +168,6 @@ function state(t, o) {
 }
 
 const mark = (percent) => (percent < 100 ? percent / 100 : 2); // 100: never
-
-const fieldsOf = (e) => Object.entries(e.fields).filter(([, value]) => value !== "").map(([name, value]) => `${name}: ${String(value) === "-1" ? "none" : value}`).join(" · ");
 
 function showDirectory(element, d) {
   const placed = `${count(d.partitions)} partitions`;

@@ -1,7 +1,7 @@
 // The history of one key or header: its records, their state in each group, and what still waits.
 import { h, say, keyed, counted, cut, moment, when } from "./dom.js";
 import { shown as shownUpTo } from "./bytes.js";
-import { heading, sections, pagedTable } from "./live.js";
+import { heading, sections, pager, pagedTable } from "./live.js";
 import { Lookup, open, origin, owns } from "./lookup.js";
 import { cancelButton } from "./actions.js";
 import { letterButtons } from "./letter-actions.js";
@@ -42,6 +42,8 @@ function inAppendOrder(records) {
   });
   return ranked.sort((a, b) => a[0] - b[0]).map(([, r]) => r);
 }
+
+const pageSize = 100; // records
 
 const brief = (text) => cut(text, 200);
 const shown = (b) => shownUpTo(b, 200);
@@ -138,12 +140,12 @@ export function timeline(query) {
   const status = h("span", { role: "status" }), bar = h("progress", { "aria-label": "Searched" });
   const stop = h("button", { type: "button", onclick: () => (found.stop(), draw()) }, "Stop");
   const gaps = h("ul", { class: "notice bad reasons", role: "alert" }), advice = h("p", { class: "notice fair" }, indexAdvice(query));
-  const body = h("div", { class: "panel records" }), split = h("p", { class: "notice fair" });
+  const body = h("div", { class: "panel records" }), split = h("p", { class: "notice fair" }), pages = pager(pageSize, draw);
   const { retries, letters, delays } = copyTables((c) => found.groups.find((g) => owns(g, c)), again);
   const others = h("div", {}, sections({ Retries: retries, "Dead letters": letters, "Pending delays": delays }),
     h("p", { class: "summary" }, "Groups and topics that you may not see are left out. Handlers delete retries soon after they are done."));
   const padded = [...query.getAll("key"), ...query.getAll("header")].some((text) => /^\s|\s$|\s=|=\s|\*/.test(text));
-  element.append(h("div", { class: "pager" }, bar, status, stop), gaps, advice, split, ...sections({ Records: { element: body } }), others);
+  element.append(h("div", { class: "pager" }, bar, status, stop), gaps, advice, split, ...sections({ Records: { element: h("div", {}, body, pages.element) } }), others);
 
   function drawRecords(records) {
     keyed(body, records, (r) => r.place,
@@ -177,7 +179,8 @@ export function timeline(query) {
     const records = inAppendOrder(found.records.values());
     say(split, splitAdvice(records));
     split.hidden = !split.textContent;
-    drawRecords(records);
+    drawRecords(records.slice(pages.skip, pages.skip + pageSize));
+    if (!found.running || !pages.skip) pages.draw(records.length); // a repeated search keeps its page
     retries.draw([...of("retry"), ...found.groups.flatMap((g) => queueRetries(g, records))]);
     letters.draw(of("dead-letter"));
     delays.draw(of("delay", "invalid"));
