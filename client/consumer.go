@@ -163,6 +163,7 @@ type Consumer struct {
 	polling sync.Mutex // guards what follows
 	polls   uint64     // calls so far
 	open    reading
+	batches []int64 // unless nil, the wire.Batch.Identity for each record of out
 	out     []Message
 	stale   int        // so many messages in the memory of out are of earlier Polls
 	held    []*frame   // memory of what the last Poll returned

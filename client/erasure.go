@@ -108,7 +108,11 @@ func (p *ErasurePlan) visit(r *FoundRecord) error {
 		p.delays[*r.Delay] = !r.IsCopy()
 	}
 	if origin := (TopicPartition{r.Topic, r.Partition}); r.Delay == nil || r.IsCopy() { // the brokers find the copies by their original
-		p.records[origin] = append(p.records[origin], wire.ErasedRecord{Offset: r.Offset, AppendTime: r.AppendTime, Time: r.Time})
+		position := r.Stored
+		if r.IsCopy() {
+			position = wire.ErasedRecord{Offset: r.Offset, AppendTime: wire.NotStored, Time: r.Time}
+		}
+		p.records[origin] = append(p.records[origin], position)
 	}
 	return nil
 }

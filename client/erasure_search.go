@@ -91,6 +91,7 @@ func (s *topicSearch) scan(ctx context.Context, filter wire.Filter, ends []wire.
 		return err
 	}
 	defer x.Close()
+	x.batches = []int64{}
 	for n := 0; n < len(ends) && err == nil; n++ {
 		r := Range{Start(), At(ends[n])}
 		if n < len(s.ends) {
@@ -104,7 +105,7 @@ func (s *topicSearch) scan(ctx context.Context, filter wire.Filter, ends []wire.
 		records, err = x.Poll(ctx)
 		for i := 0; i < len(records) && err == nil; i++ {
 			m := &records[i]
-			r = FoundRecord{Message: *m, In: TopicPartition{m.Topic, m.Partition}, Stored: wire.ErasedRecord{Offset: m.Offset, AppendTime: m.AppendTime, Time: m.Time}}
+			r = FoundRecord{Message: *m, In: TopicPartition{m.Topic, m.Partition}, Stored: wire.ErasedRecord{Offset: m.Offset, AppendTime: m.AppendTime, Time: m.Time, Batch: x.batches[i]}}
 			_, r.Arrived = handlertopic.First(&m.Record, m.AppendTime)
 			err = s.visit(r.unwrap())
 		}

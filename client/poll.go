@@ -143,6 +143,9 @@ func (x *Consumer) read() {
 		r.end(x)
 		return
 	}
+	if x.batches != nil {
+		x.batches = append(x.batches[:from], slices.Repeat([]int64{r.batch.Identity()}, len(x.out)-from)...)
+	}
 	if n := len(x.out) - from; n > 0 || err != nil {
 		x.c.observer.observePartition(ActivityConsume, c, Sample{Records: n, Err: err})
 	}

@@ -4114,12 +4114,13 @@ func (m *ErasedPartition) decode(r *Reader) {
 	m.Records = ReadLongSlice(r, m.Records, (*ErasedRecord).least, (*ErasedRecord).decode)
 }
 
-func (*ErasedRecord) least() int { return 24 }
+func (*ErasedRecord) least() int { return 32 }
 
 func (m *ErasedRecord) append(dst []byte) []byte {
 	dst = Append64(dst, m.Offset)
 	dst = Append64(dst, m.AppendTime)
 	dst = Append64(dst, m.Time)
+	dst = Append64(dst, m.Batch)
 	return dst
 }
 
@@ -4127,6 +4128,7 @@ func (m *ErasedRecord) decode(r *Reader) {
 	m.Offset = Offset(r.I64())
 	m.AppendTime = r.I64()
 	m.Time = r.I64()
+	m.Batch = r.I64()
 }
 
 // API implements Message.

@@ -7,11 +7,26 @@ import (
 )
 
 // An ErasedRecord names a record without any of its content. Offsets are used again after
-// a promotion or a restore, so each time tells it from another record at the same offset.
+// a promotion or a restore, so the other fields tell it from another record at the same offset.
 type ErasedRecord struct {
 	Offset     Offset
 	AppendTime int64 // of its batch, in ms; NotStored if only its copies are known
 	Time       int64 // its own, in ms, which its retries and dead letters repeat
+	Batch      int64 // the Identity of its batch
+}
+
+// Identity returns a checksum of b's offsets, producer and sequence, which every copy and every thinned form of b keeps.
+// It tells apart the batches that two clusters have appended in the same millisecond, since each draws its producer ids at random.
+func (b Batch) Identity() int64 {
+	var buf [32]byte
+	producer, epoch, sequence := b.Producer()
+	fields := Append64(Append64(Append64(buf[:0], b.BaseOffset()), b.NextOffset()), producer)
+	return int64(crcOf(Append32(Append32(fields, int32(epoch)), sequence)))
+}
+
+// Position returns the name of r, a record of b.
+func (b Batch) Position(r *Record) ErasedRecord {
+	return ErasedRecord{r.Offset, b.AppendTime(), r.Time, b.Identity()}
 }
 
 // NotStored is the AppendTime of a record that has left its topic, or was not found there.
@@ -23,7 +38,7 @@ type ErasedRecords []ErasedRecord
 // SortErased sorts records in place and removes repeats.
 func SortErased(records []ErasedRecord) ErasedRecords {
 	slices.SortFunc(records, func(a, b ErasedRecord) int {
-		return cmp.Or(cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.AppendTime, b.AppendTime), cmp.Compare(a.Time, b.Time))
+		return cmp.Or(cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.AppendTime, b.AppendTime), cmp.Compare(a.Time, b.Time), cmp.Compare(a.Batch, b.Batch))
 	})
 	return slices.Compact(records)
 }
@@ -36,6 +51,11 @@ func (e ErasedRecords) Within(from, to Offset) ErasedRecords {
 	}
 	e = e[search(e, from):]
 	return e[:search(e, to)]
+}
+
+// Has reports whether r is one of the records.
+func (e ErasedRecords) Has(r ErasedRecord) bool {
+	return slices.Contains(e.Within(r.Offset, r.Offset+1), r)
 }
 
 // Stored returns a copy of the records that have a place in the log.
@@ -53,9 +73,9 @@ func (b Batch) AppendErased(dst []byte, erased ErasedRecords) (_ []byte, removed
 	}
 	d := Decoder{MaxRecords: math.MaxInt32}
 	defer d.Release()
-	keep := make([]bool, 0, b.Count())
+	keep, identity := make([]bool, 0, b.Count()), b.Identity()
 	err := b.Records(&d, func(r *Record) error {
-		goes := slices.ContainsFunc(erased.Within(r.Offset, r.Offset+1), inBatch)
+		goes := erased.Has(ErasedRecord{r.Offset, b.AppendTime(), r.Time, identity})
 		if keep = append(keep, !goes); goes {
 			removed++
 		}

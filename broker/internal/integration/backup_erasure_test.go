@@ -227,6 +227,28 @@ func TestErasureInRestoredTopicReachesItsBackup(t *testing.T) {
 	}
 }
 
+func TestRestoreKeepsARecordOfTheSameOffsetAndTime(t *testing.T) {
+	testenv.Medium(t)
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		r.fill(0, 1)
+		forked := r.restoreElsewhere(r.backUp().ID, false)
+		at, person := time.Now().Add(time.Minute), make(chan client.Ack)
+		write := func(r *backupRig, record client.Record) client.Ack {
+			time.Sleep(time.Until(at))
+			return must(r.p.Produce(r.ctx, record))
+		}
+		go func() { person <- write(forked, personalRecord("p")) }()
+		if a, b := write(r, keyed("t", 1)), <-person; a.Offset != b.Offset || a.Time != b.Time {
+			r.t.Fatalf("the positions %+v and %+v differ", a, b)
+		}
+		late := r.backUp()
+		forked.erasePerson()
+		forked.wantNoPersonOnDisk()
+		r.restoreElsewhere(late.ID, false).want("t", 0, 2)
+	})
+}
+
 func TestRestoreBringsNoOlderValueBack(t *testing.T) {
 	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {

@@ -318,6 +318,37 @@ func TestFailbackErasesOnBothSides(t *testing.T) {
 	})
 }
 
+// writeAt writes to orders at a time, with a producer of its own.
+func (s *site) writeAt(at time.Time, text string) wire.Entry {
+	p := value(s.NewProducer(client.ProducerOptions{}))(s)
+	defer p.Close()
+	time.Sleep(time.Until(at))
+	ack := value(p.Produce(s.ctx, record("orders", text)))(s)
+	return wire.Entry{AppendTime: ack.Time, Record: wire.Record{Offset: ack.Offset}}
+}
+
+func TestFailbackKeepsARecordOfTheSameOffsetAndTime(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.force("dr")
+		a.must(a.write("orders", "void")) // where the standby has its fork
+		at, own := time.Now().Add(time.Minute), make(chan wire.Entry)
+		go func() { own <- b.writeAt(at, "own") }()
+		a.want("the other site's position", a.writeAt(at, "Mallory"), <-own)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureRemains, "promoted")
+		a.holds("orders", "0:void")
+
+		back := b.spec("back")
+		back.Failback = true
+		a.must(a.CreateMirror(a.ctx, back))
+		a.settle("back")
+		a.holds("orders", "1:own")
+	})
+}
+
 // A batch that arrives after the standby has finished with its position must not bring the record.
 func TestLaggingMirrorDropsErasedRecords(t *testing.T) {
 	testenv.Medium(t)

@@ -32,11 +32,9 @@ func (s side) describe(at wire.Offset) string {
 
 // A digest stands for one committed record.
 type digest struct {
-	offset           wire.Offset
-	content, key     uint64 // content is comparable only within a process
-	time             int64  // the earlier of its event and append time
-	appendTime       int64
-	keyed, tombstone bool
+	wire.ErasedRecord        // its position
+	content, key      uint64 // content is comparable only within a process
+	keyed, tombstone  bool
 }
 
 // Records are the committed records of one log from some offset up to Next, exclusive.
@@ -61,7 +59,7 @@ func Read(data []byte, aborted []wire.AbortedTxn, from wire.Offset) (Records, er
 		}
 		covers := func(a wire.AbortedTxn) bool { return a.Covers(b) }
 		if err == nil && !b.Control() && !(b.Transactional() && slices.ContainsFunc(aborted, covers)) {
-			err = b.Records(&d, func(r *wire.Record) error { return all.add(r, b.AppendTime()) })
+			err = b.Records(&d, func(r *wire.Record) error { return all.add(r, b.Position(r)) })
 		}
 		if err == errFull {
 			break
@@ -73,7 +71,7 @@ func Read(data []byte, aborted []wire.AbortedTxn, from wire.Offset) (Records, er
 	return all, nil
 }
 
-func (all *Records) add(r *wire.Record, appendTime int64) error {
+func (all *Records) add(r *wire.Record, at wire.ErasedRecord) error {
 	if r.Offset < all.Next {
 		return nil
 	} else if len(all.digests) == maxRecords {
@@ -94,21 +92,21 @@ func (all *Records) add(r *wire.Record, appendTime int64) error {
 	}
 	key := fnv.New64a()
 	key.Write(r.Key)
-	all.Next, all.digests = r.Offset+1, append(all.digests, digest{r.Offset, content, key.Sum64(), min(r.Time, appendTime), appendTime, r.Key != nil, r.Value == nil})
+	all.Next, all.digests = r.Offset+1, append(all.digests, digest{at, content, key.Sum64(), r.Key != nil, r.Value == nil})
 	return nil
 }
 
 // Has reports whether there is a record at an offset.
 func (all Records) Has(offset wire.Offset) bool {
-	_, found := slices.BinarySearchFunc(all.digests, offset, func(d digest, at wire.Offset) int { return cmp.Compare(d.offset, at) })
+	_, found := slices.BinarySearchFunc(all.digests, offset, func(d digest, at wire.Offset) int { return cmp.Compare(d.Offset, at) })
 	return found
 }
 
 // Without returns the positions of the records that other covers and lacks.
 func (all Records) Without(other Records) (only wire.ErasedRecords) {
 	for _, d := range all.digests {
-		if d.offset < other.Next && !other.Has(d.offset) {
-			only = append(only, wire.ErasedRecord{Offset: d.offset, AppendTime: d.appendTime, Time: d.time})
+		if d.Offset < other.Next && !other.Has(d.Offset) {
+			only = append(only, d.ErasedRecord)
 		}
 	}
 	return only
@@ -127,10 +125,6 @@ type Cleanup struct {
 	Erased   wire.ErasedRecords // in either cluster
 }
 
-func (c Cleanup) erases(d digest) bool {
-	return slices.ContainsFunc(c.Erased.Within(d.offset, d.offset+1), func(r wire.ErasedRecord) bool { return r.AppendTime == d.appendTime })
-}
-
 // Compare fills p from the offsets that both sides cover.
 func (p *Page) Compare(source, copied Records, c Cleanup) {
 	p.Next = min(source.Next, copied.Next)
@@ -138,14 +132,14 @@ func (p *Page) Compare(source, copied Records, c Cleanup) {
 		var d digest
 		s, same := both, true
 		switch {
-		case len(b) == 0 || len(a) > 0 && a[0].offset < b[0].offset:
+		case len(b) == 0 || len(a) > 0 && a[0].Offset < b[0].Offset:
 			d, s, a = a[0], sourceOnly, a[1:]
-		case len(a) == 0 || b[0].offset < a[0].offset:
+		case len(a) == 0 || b[0].Offset < a[0].Offset:
 			d, s, b = b[0], copyOnly, b[1:]
 		default:
 			d, same, a, b = a[0], a[0].content == b[0].content, a[1:], b[1:]
 		}
-		if d.offset >= p.Next {
+		if d.Offset >= p.Next {
 			return
 		}
 		p.note(d, s, same, c)
@@ -156,17 +150,17 @@ func (p *Page) note(d digest, s side, same bool, c Cleanup) {
 	compactable := c.Compacts && d.keyed
 	switch {
 	case !same:
-		p.Difference = fmt.Sprintf("the records at offset %d differ", d.offset)
+		p.Difference = fmt.Sprintf("the records at offset %d differ", d.Offset)
 	case s == both:
 		p.Equal++
-	case p.Promoted && d.offset >= p.CopyEnd:
-		p.Difference = fmt.Sprintf("the source has a record at offset %d, and the copy was promoted at %d", d.offset, p.CopyEnd)
-	case d.offset < c.Start && d.time <= c.Expired, compactable && d.tombstone, c.erases(d):
+	case p.Promoted && d.Offset >= p.CopyEnd:
+		p.Difference = fmt.Sprintf("the source has a record at offset %d, and the copy was promoted at %d", d.Offset, p.CopyEnd)
+	case d.Offset < c.Start && min(d.Time, d.AppendTime) <= c.Expired, compactable && d.tombstone, c.Erased.Has(d.ErasedRecord):
 		s = both
 	case !compactable:
-		p.Difference = s.describe(d.offset)
+		p.Difference = s.describe(d.Offset)
 	}
 	if compactable {
-		p.Keys = wire.Append8(wire.Append64(wire.Append64(p.Keys, d.key), d.offset), s)
+		p.Keys = wire.Append8(wire.Append64(wire.Append64(p.Keys, d.key), d.Offset), s)
 	}
 }

@@ -73,7 +73,7 @@ func (cl *client) locate(id wire.PartitionID, r *owedRecord) (position wire.Eras
 		cl.c.expect(err)
 		cl.c.expect(b.Records(&d, func(stored *wire.Record) error {
 			if stored.Offset == r.offset && bytes.Equal(stored.Value, r.value()) {
-				position, found = wire.ErasedRecord{Offset: r.offset, AppendTime: b.AppendTime(), Time: stored.Time}, true
+				position, found = b.Position(stored), true
 			}
 			return nil
 		}))

@@ -89,7 +89,7 @@ func (d *download) findErasedKeys(v *repl.View) error {
 			}
 			err := eachRecord(b, func(r *wire.Record) {
 				switch {
-				case r.Key == nil || !x.names(b, r):
+				case r.Key == nil || !x.records.Has(b.Position(r)):
 				case b.Transactional():
 					undecided[producer] = append(undecided[producer], value{string(r.Key), r.Offset})
 				default:
@@ -120,13 +120,8 @@ func eachRecord(b wire.Batch, visit func(*wire.Record)) error {
 	})
 }
 
-// names reports whether an erasure has the position of a record.
-func (x *thinner) names(b wire.Batch, r *wire.Record) bool {
-	return slices.ContainsFunc(x.records.Within(r.Offset, r.Offset+1), func(e wire.ErasedRecord) bool { return e.AppendTime == b.AppendTime() })
-}
-
 func (x *thinner) goes(b wire.Batch, r *wire.Record) bool {
-	if x.names(b, r) || r.Key != nil && r.Offset < x.keys[string(r.Key)] {
+	if x.records.Has(b.Position(r)) || r.Key != nil && r.Offset < x.keys[string(r.Key)] {
 		return true
 	}
 	if len(x.origins) == 0 {
@@ -160,7 +155,7 @@ func (x *thinner) thin(data []byte) (thinned []byte, _ error) {
 			records = nil
 			err := eachRecord(b, func(r *wire.Record) {
 				if x.goes(b, r) {
-					records = append(records, wire.ErasedRecord{Offset: r.Offset, AppendTime: b.AppendTime()})
+					records = append(records, b.Position(r))
 				}
 			})
 			if err != nil {

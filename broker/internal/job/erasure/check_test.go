@@ -25,8 +25,8 @@ func TestIndexFollowsAPartUntilItIsForgotten(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
-	after(erased.AddOps(h.Node.Image(), parts), "[{3 0 30}] []")
+	after(erased.AddOps(h.Node.Image(), parts), "[{3 0 30 0}] []")
 	finish, _ := finishOps(h.Node.Image()) // since the topic is gone
-	after(finish, "[{3 0 30}] []")
+	after(finish, "[{3 0 30 0}] []")
 	after(erased.ForgetOps(h.Node.Image(), "e"), "[] []")
 }

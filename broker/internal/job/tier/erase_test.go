@@ -80,7 +80,12 @@ func (s *scenario) openPart(p erased.Part, offsets ...wire.Offset) erased.Part {
 	for _, at := range offsets {
 		b, err := s.Set.Replica(s.id).View().Log.Scan(at, at+1).Next()
 		s.Must(err)
-		records = append(records, wire.ErasedRecord{Offset: at, AppendTime: b.AppendTime()})
+		s.Must(b.Records(new(wire.Decoder), func(r *wire.Record) error {
+			if r.Offset == at {
+				records = append(records, b.Position(r))
+			}
+			return nil
+		}))
 	}
 	if s.tier.PurgeCharge == nil {
 		s.tier.PurgeCharge = func(*storage.Dir, int64) time.Duration { return 0 }

@@ -14,7 +14,7 @@ func TestPartsKeepAnyPositionsAndFitTheMetadata(t *testing.T) {
 	for _, n := range []int{0, 1, maxPartRecords, 3*maxPartRecords + 1} {
 		var all []wire.ErasedRecord
 		for i := range n {
-			r := wire.ErasedRecord{Offset: wire.Offset(random.Int64()), AppendTime: random.Int64(), Time: int64(random.Uint64())}
+			r := wire.ErasedRecord{Offset: wire.Offset(random.Int64()), AppendTime: random.Int64(), Time: int64(random.Uint64()), Batch: int64(random.Uint64())}
 			if i%3 == 0 {
 				r.AppendTime = wire.NotStored
 			}

@@ -12,12 +12,12 @@ import (
 )
 
 // maxPartRecords keeps a part within coord.MaxValueBytes.
-const maxPartRecords = 2000
+const maxPartRecords = 1500
 
 // A Part is the work of an erasure in one partition. It is immutable.
 //
 //	| topic u64 | partition i32 | topic's name string | compactTo i64 | purgeTo i64 | stored i32 | inStore bool | nodes []i32 |
-//	| for each record, as varint differences from the one before: offset, append time, time |
+//	| for each record, as varint differences from the one before: offset, append time, time, batch |
 type Part struct {
 	Erasure   string
 	Partition wire.PartitionID
@@ -40,7 +40,7 @@ func NewParts(like Part, records wire.ErasedRecords) (parts []Part) {
 		p.records, p.Stored = nil, len(chunk.Stored())
 		var last wire.ErasedRecord
 		for _, r := range chunk {
-			for _, step := range [...]int64{int64(r.Offset - last.Offset), r.AppendTime - last.AppendTime, r.Time - last.Time} {
+			for _, step := range [...]int64{int64(r.Offset - last.Offset), r.AppendTime - last.AppendTime, r.Time - last.Time, r.Batch - last.Batch} {
 				p.records = wire.AppendVarint(p.records, step)
 			}
 			last = r
@@ -58,6 +58,7 @@ func (p Part) Records() (all wire.ErasedRecords) {
 		r.Offset += wire.Offset(in.Varint())
 		r.AppendTime += in.Varint()
 		r.Time += in.Varint()
+		r.Batch += in.Varint()
 	}
 	return all
 }

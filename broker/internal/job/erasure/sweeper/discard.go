@@ -99,7 +99,7 @@ func (d *discard) rewrite(co *task.Coro) error {
 			e.found, d.leaving = true, append(d.leaving, e)
 			return nil
 		}
-		for again := handlertopic.Rewritten(*r, appendTime); ; {
+		for again := handlertopic.Rewritten(*r, b.AppendTime()); ; {
 			if d.staying.Len() < txnBytes {
 				if added, err := d.staying.Add(again.Time, again.Key, again.Value, again.Headers); added || err != nil {
 					return err

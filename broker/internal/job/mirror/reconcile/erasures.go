@@ -307,9 +307,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 		return nil, fmt.Errorf("%s/%d has no copy yet", l.Topic.Name, n)
 	}
 	parts := erased.NewParts(like, records)
-	isNew := func(r wire.ErasedRecord) bool {
-		return !slices.Contains(wire.ErasedRecords(known[like.Partition]).Within(r.Offset, r.Offset+1), r)
-	}
+	isNew := func(r wire.ErasedRecord) bool { return !wire.ErasedRecords(known[like.Partition]).Has(r) }
 	if len(erased.AddOps(f.Image(), parts)) == 0 || len(records) > 0 && !slices.ContainsFunc(records, isNew) { // a failback returns them in other parts
 		return nil, nil
 	}
