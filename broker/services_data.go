@@ -150,6 +150,7 @@ func (b *Broker) coordinatorService() (service, error) {
 		NewID: b.env.NewID, GroupRetention: b.config.GroupRetention, TxnMaxTimeout: b.config.TxnMaxTimeout,
 		CheckDelivery: b.security.CheckDelivery, PrepareLetters: b.security.PrepareLetters,
 	}
+	c.Erased = func(id wire.TopicID) func(*wire.Record) bool { return b.erasures.ErasedRetries(id) }
 	c.EraseDelaysAfter = b.config.purgeInterval() / 2
 	if b.faults != nil {
 		c.DelayTime = b.faults.DelayTime

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/disksearch"
 	"github.com/teralog/teralog/sim/testcluster"
 	"github.com/teralog/teralog/sim/testenv"
@@ -332,6 +333,33 @@ func TestRestoreErasesCopies(t *testing.T) {
 	})
 }
 
+// failAllOnce leaves a pending retry of each record of a topic, which is due in three minutes.
+func failAllOnce(ctx context.Context, c *client.Client, topic string) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	o := client.HandlerOptions{Group: "g", Topics: []string{topic}, Retry: client.RetryPolicy{Mode: client.RetryDelayed, Delays: []time.Duration{3 * time.Minute}}}
+	_ = c.Handle(ctx, o, func(context.Context, client.Delivery) error { return errors.New("later") })
+}
+
+func TestRestoreDeliversNoRetryOfAnErasedRecord(t *testing.T) {
+	testenv.Medium(t)
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		r.writeAroundPerson()
+		failAllOnce(r.ctx, r.c, "t")
+		backup := r.backUp()
+		r.erasePerson()
+		r.Stop(1)
+		time.Sleep(5 * time.Minute) // the retries are due when their topic opens
+
+		other, retries := r.restoreElsewhere(backup.ID, false), wire.RetryTopic("g", "t")
+		if end := must(other.c.Offset(r.ctx, retries, 0, client.End())); end.Offset != 2 {
+			r.t.Fatalf("%d retries were delivered, want those of the two other records", end.Offset)
+		}
+		other.wantNoPersonOnDisk()
+	})
+}
+
 func TestLaterBackupSharesNoErasedRecord(t *testing.T) {
 	testenv.Medium(t)
 	withBackupRig(t, 1, func(r *backupRig) {
@@ -407,8 +435,11 @@ func TestErasureDuringRestore(t *testing.T) {
 		job := must(other.Restore(r.ctx, r.url, client.BackupRestoreOptions{Rate: 64 << 10}))
 		other.Await("the record is restored", func() bool { return len(disksearch.Holders(other.Disk(1), personalData)) > 0 })
 		id := r.erasePerson()
+		for other.Broker(1).Image().Topic("t").Config.Mirror == coord.MirrorRestoring {
+			time.Sleep(time.Millisecond)
+		}
+		other.want("t", 0, 200) // from the moment that it opens
 		other.wait(job, nil)
-		other.want("t", 0, 200)
 		other.finalReceipt(id)
 		other.wantNoPersonOnDisk()
 	})

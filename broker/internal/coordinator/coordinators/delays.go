@@ -44,7 +44,7 @@ func newDelays(c Config, txns *Txns, resized func(wire.TopicID)) *Delays {
 	d.coordinator = delay.NewCoordinator(delay.Config{
 		Shards: c.shardConfig(wire.DelayCoordinator), Net: n.Net(), Leader: l.partitionLeader, Barrier: n.Barrier, Mirroring: d.mirroring,
 		Topics: d.topics, Clock: c.DelayTime, Quarantine: c.quarantineDelays, Resized: resized,
-		Delivered: d.noteDelivery, CheckDelivery: d.checkDelivery,
+		Delivered: d.noteDelivery, CheckDelivery: d.checkDelivery, Erased: c.Erased,
 		EraseAfter: c.EraseDelaysAfter, DelayStart: n.DelayStart,
 		Authorize: func(w delay.Writer, id wire.TopicID) error {
 			t := n.Image().TopicByID(id)

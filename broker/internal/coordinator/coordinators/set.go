@@ -39,6 +39,8 @@ type Config struct {
 	DelayTime        func(wall int64) int64 // see delay.Config.Clock
 	// CheckDelivery returns why a delay.Writer may not write to a topic now. nil allows everything.
 	CheckDelivery func(user, via, target string, foreign bool) error
+	// Erased is delay.Config.Erased.
+	Erased func(wire.TopicID) func(*wire.Record) bool
 	// PrepareLetters is share.Config.Prepare.
 	PrepareLetters func(consumer *admission.Caller, group, source string, done func(error))
 }

@@ -45,6 +45,8 @@ type Config struct {
 	Delivered func(target wire.PartitionID, base wire.Offset, runs []Run, done func(error))
 	// CheckDelivery, unless nil, returns why Delivered would fail now. No release begins meanwhile.
 	CheckDelivery func(wire.TopicID) error
+	// Erased, unless nil, returns nil or a test for the records of a topic that must be dropped when they are due.
+	Erased func(wire.TopicID) func(*wire.Record) bool
 	// Quarantine durably stores batches beside a shard's log. Unlike the others, it waits for the disk.
 	Quarantine func(shard int32, target wire.PartitionID, name string, batches []byte, records int) error
 	// Resized, unless nil, follows each change of a topic in Sizes.

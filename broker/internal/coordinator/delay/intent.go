@@ -107,6 +107,7 @@ func (m *machine) takeDue(t *target) bool {
 		limit = smallReleaseBytes
 	}
 	i, builder := new(intent), t.newIntentBuilder()
+	erased := m.erasedTest(t.id.Topic)
 	var permitted writer
 	var grown feed // of that writer
 	for t.blocked = m.frozen(t.id); t.blocked == nil && t.hasPermitted() && t.pages[0].head.due <= horizon; {
@@ -132,6 +133,13 @@ func (m *machine) takeDue(t *target) bool {
 		}
 		e, next := p.peek()
 		if len(i.sources) > 0 && builder.Len()+len(e.body) > limit || len(i.sources) == maxSources {
+			break
+		}
+		if erased != nil && erased(e) {
+			if len(i.sources) == 0 {
+				t.blocked = errCancelling
+				m.dropLater(wire.DelayID{Target: t.id, Due: e.due, Serial: e.serial})
+			}
 			break
 		}
 		builder.add(e, p.writer)

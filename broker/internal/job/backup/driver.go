@@ -54,7 +54,8 @@ type run struct {
 	nextTurn     time.Duration
 
 	mirrorCutsDeadline time.Duration // 0 unless the last attempt to read them has failed
-	sweepDeadline      time.Duration // 0 until a restore waits for its erasures
+	cleanDeadline      time.Duration // 0 until a restore waits for its erasures before it opens its topics
+	sweepDeadline      time.Duration // likewise, afterwards
 
 	plan     *plan // nil: not loaded
 	done     bitmap

@@ -347,6 +347,7 @@ func (d *driver) pollDownloads() error {
 		func() error { return d.restoreOffsets(image) },
 		func() error { return d.restoreDelays(image) },
 		d.importErasures,
+		d.awaitCleaned,
 		func() error { return d.openTopics(image) },
 		d.awaitSweeps,
 	)

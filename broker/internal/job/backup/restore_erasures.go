@@ -230,7 +230,23 @@ func isImported(image *coord.Image, id string, l location) bool {
 	return found
 }
 
-// awaitSweeps ends a restore, unless clients that start now could get the retry of an erased record.
+// awaitCleaned keeps the topics closed while their leaders remove the records of an erasure that the downloads have missed.
+// It does not wait for a compaction, which may need open topics.
+func (d *driver) awaitCleaned() error {
+	image, now := d.s.Node.Image(), d.s.Node.Now().Mono
+	for p := range erased.Open(image, "") {
+		x := erased.ProgressOf(image, p)
+		if !restoring(x.Topic) || x.Held() || p.Stored == 0 || p.CompactTo > 0 || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned {
+			continue
+		}
+		if d.cleanDeadline = cmp.Or(d.cleanDeadline, now+sweepWait); now < d.cleanDeadline {
+			return waiting("erasure %s is being applied to %s", p.Erasure, p.Topic)
+		}
+	}
+	return nil
+}
+
+// awaitSweeps ends a restore, unless clients that start now could get the dead letter of an erased record.
 func (d *driver) awaitSweeps() error {
 	if !d.job.Imported || !d.wholeCluster() || !slices.ContainsFunc(d.plan.Topics, holdsCopies) {
 		return d.end()

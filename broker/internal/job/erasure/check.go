@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -19,6 +20,21 @@ func (s *Service) Check(_ *admission.Caller, req *wire.ErasureRequest, reply fun
 		}
 	}
 	reply(resp, nil)
+}
+
+// ErasedRetries returns a test for the retries of erased records in a topic, or nil if it can have none. A restore
+// or a promotion makes such retries pending again, and they may fall due before the search for copies finds them.
+func (s *Service) ErasedRetries(id wire.TopicID) func(*wire.Record) bool {
+	image := s.Node.Image()
+	if t := image.TopicByID(id); t == nil || !wire.IsRetryTopic(t.Name) || t.Config.Held() || image.TableLen(erased.HeadersTable) == 0 {
+		return nil
+	}
+	s.index.follow(image) // Changed may come after the topic has opened
+	return func(r *wire.Record) bool {
+		e, sealed := handlertopic.Open(*r)
+		t := image.Topic(e.Topic)
+		return sealed && t != nil && len(s.index.among(wire.PartitionID{Topic: t.ID, Partition: e.Partition}, wire.ErasedRecords{{Offset: e.Offset, Time: e.Time}})) > 0
+	}
 }
 
 // A partIndex finds the parts of a partition.
@@ -35,6 +51,8 @@ func (x *partIndex) follow(image *coord.Image) {
 	defer x.mu.Unlock()
 	if x.image == nil {
 		x.spans = map[wire.PartitionID]map[partName][2]wire.Offset{}
+	} else if image.Version() <= x.image.Version() {
+		return
 	}
 	for _, table := range [...]string{erased.OpenTable, erased.FinishedTable} {
 		for key := range image.ChangedKeys(x.image, table) {

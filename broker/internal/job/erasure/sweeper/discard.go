@@ -93,8 +93,8 @@ func (d *discard) rewrite(co *task.Coro) error {
 	if d.report.From >= d.report.End {
 		return nil
 	}
-	err := d.scan(co, d.id, d.report.From, d.report.End, true, func(r *wire.Record, appendTime int64) error {
-		if e, letter, arrived := d.ownerOfStored(r, appendTime); e != nil {
+	err := d.scan(co, d.id, d.report.From, d.report.End, true, func(r *wire.Record, b wire.Batch) error {
+		if e, letter, arrived := d.ownerOfStored(r, b.AppendTime()); e != nil {
 			d.discards.Add(letter.Topic, letter.Partition, letter.Offset, arrived)
 			e.found, d.leaving = true, append(d.leaving, e)
 			return nil

@@ -69,7 +69,7 @@ func (w *sweep) offset(co *task.Coro, id wire.PartitionID, kind wire.OffsetKind)
 
 // scan calls visit with the records in [from, end) that have not been trimmed. With committed it
 // waits for open transactions, and leaves out aborted ones.
-func (w *sweep) scan(co *task.Coro, id wire.PartitionID, from, end wire.Offset, committed bool, visit func(r *wire.Record, appendTime int64) error) error {
+func (w *sweep) scan(co *task.Coro, id wire.PartitionID, from, end wire.Offset, committed bool, visit func(*wire.Record, wire.Batch) error) error {
 	decoder := wire.Decoder{MaxRecords: wire.MaxRecordsBytes}
 	defer decoder.Release()
 	for from < end {
@@ -86,7 +86,7 @@ func (w *sweep) scan(co *task.Coro, id wire.PartitionID, from, end wire.Offset, 
 					if r.Offset < from || r.Offset >= end {
 						return nil
 					}
-					return visit(r, b.AppendTime())
+					return visit(r, b)
 				})
 			}
 			if err != nil {

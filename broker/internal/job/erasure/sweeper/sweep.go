@@ -160,9 +160,9 @@ func (w *sweep) search(co *task.Coro, id wire.PartitionID) (map[*sweptErasure]wi
 	if err != nil || mem.Mutant("erasure misses stored copies") {
 		return nil, err
 	}
-	return stored, w.scan(co, id, 0, end, false, func(r *wire.Record, appendTime int64) error {
-		if e, _, _ := w.ownerOfStored(r, appendTime); e != nil {
-			e.found, stored[e] = true, append(stored[e], wire.ErasedRecord{Offset: r.Offset, AppendTime: appendTime, Time: r.Time})
+	return stored, w.scan(co, id, 0, end, false, func(r *wire.Record, b wire.Batch) error {
+		if e, _, _ := w.ownerOfStored(r, b.AppendTime()); e != nil {
+			e.found, stored[e] = true, append(stored[e], b.Position(r))
 		}
 		return nil
 	})
