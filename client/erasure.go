@@ -157,6 +157,9 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 				delete(p.delays, id) // the next search finds it again if its transaction is open
 			}
 		}
+		if err := p.announce(ctx, req, pending); err != nil {
+			return req.ID, err
+		}
 		cancelled, err := delaysearch.CancelAll(pending, func(id DelayID) error { return p.c.CancelDelay(ctx, id) })
 		req.Cancelled += cancelled
 		if err == nil {
@@ -177,6 +180,30 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 		}
 		task.Sleep(ctx, time.Duration(round)*50*time.Millisecond)
 	}
+}
+
+// announce names delayed records before they are cancelled, so that a mirror that is promoted earlier than it sees that drops them too.
+func (p *ErasurePlan) announce(ctx context.Context, req wire.ErasureRequest, pending []DelayID) error {
+	req.Complete = false
+	byTarget := map[wire.PartitionID][]wire.ErasedRecord{}
+	for _, d := range pending {
+		byTarget[d.Target] = append(byTarget[d.Target], d.Erased())
+	}
+	for _, topic := range p.query.Topics {
+		ids, err := p.c.partitionIDs(ctx, topic)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			for records := range slices.Chunk(byTarget[id], wire.MaxErasedPerRequest) {
+				req.Partitions = []wire.ErasedPartition{{ID: id, Records: records}}
+				if err := p.send(ctx, req); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // checkOrigins refuses copies whose original the brokers could not be told of.

@@ -29,6 +29,14 @@ func (b Batch) Position(r *Record) ErasedRecord {
 	return ErasedRecord{r.Offset, b.AppendTime(), r.Time, b.Identity()}
 }
 
+// Erased returns the name of a delayed record that an erasure cancels. Its offset is -1.
+func (id DelayID) Erased() ErasedRecord { return ErasedRecord{-1, NotStored, id.Due, id.Serial} }
+
+// Delay is the inverse of DelayID.Erased.
+func (r ErasedRecord) Delay(target PartitionID) (_ DelayID, ok bool) {
+	return DelayID{target, r.Time, r.Batch}, r.Offset == -1
+}
+
 // NotStored is the AppendTime of a record that has left its topic, or was not found there.
 const NotStored int64 = math.MinInt64
 

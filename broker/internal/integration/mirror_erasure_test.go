@@ -289,6 +289,31 @@ func TestPromotedStandbyFinishesAnErasure(t *testing.T) {
 	})
 }
 
+func TestForcedPromotionDeliversNoErasedDelay(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.must(a.write("orders", "Mallory other"))
+		failAllOnce(a.ctx, a.Client, "orders")
+		p := value(a.NewProducer(client.ProducerOptions{}))(a)
+		defer p.Close()
+		value(p.ScheduleAll(a.ctx, []client.DelayedRecord{
+			{Record: record("orders", "Mallory-later"), After: time.Hour}, {Record: record("orders", "kept"), After: time.Hour}}))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.must(b.PauseMirror(b.ctx, "dr")) // so that its cut keeps the records
+		id := a.eraseValue("Mallory")
+		time.Sleep(time.Minute)
+		a.Kill(1)
+		time.Sleep(time.Hour)
+
+		b.force("dr")
+		b.wantReceipt(id, wire.ErasureRemains, "delayed records", "create the erasure again")
+		b.holds("orders", "1:other 3:kept")
+		b.want("the retry topic's end: a fork and one retry", value(b.Offset(b.ctx, wire.RetryTopic("g", "orders"), 0, client.End()))(b).Offset, 2)
+		b.wantOnDisk("Mallory", false)
+	})
+}
+
 func TestFailbackErasesOnBothSides(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {

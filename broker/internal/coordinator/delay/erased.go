@@ -1,6 +1,10 @@
 package delay
 
-import "github.com/teralog/teralog/wire"
+import (
+	"cmp"
+
+	"github.com/teralog/teralog/wire"
+)
 
 // erasedTest returns Config.Erased for entries, or nil.
 func (m *machine) erasedTest(topic wire.TopicID) func(entry) bool {
@@ -25,4 +29,20 @@ func (m *machine) dropLater(id wire.DelayID) {
 			c.write()
 		}
 	})
+}
+
+// Drop cancels erased records of one target, although it is frozen. It passes over those that are not pending or are damaged.
+func (c *Coordinator) Drop(target wire.PartitionID, records wire.ErasedRecords, done func(error)) {
+	c.shards.DoAt(c.Shard(target), func(m *machine) {
+		x := cancellation{m: m}
+		var why error
+		for _, r := range records {
+			id, _ := r.Delay(target)
+			if err := x.dropID(id); err != nil && err != errUnknown && wire.CodeOf(err) != wire.CodeCorrupt {
+				why = err
+			}
+		}
+		x.write()
+		m.shard.Commit(func(err error) { done(cmp.Or(err, why)) })
+	}, done)
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/job/backup/repo"
@@ -25,7 +26,7 @@ type snapshotPart struct {
 func snapshotOf(image *coord.Image, h erased.Header) snapshot {
 	s := snapshot{Header: h}
 	for p := range erased.Parts(image, h.ID) {
-		if len(p.Records()) == 0 {
+		if len(p.Records().Within(0, math.MaxInt64)) == 0 { // a restored cluster uses the ids of delayed records again
 			continue
 		}
 		for _, id := range append(sourcesOf(image, p.Partition.Topic), p.Partition.Topic) {

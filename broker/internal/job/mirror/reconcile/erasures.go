@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/fetch"
@@ -305,6 +306,9 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
 	if f.Image().Partition(like.Partition) == nil {
 		return nil, fmt.Errorf("%s/%d has no copy yet", l.Topic.Name, n)
+	}
+	for i := range records.Within(-1, 0) { // delayed records come first
+		records[i].Batch -= delay.MoveShift
 	}
 	parts := erased.NewParts(like, records)
 	isNew := func(r wire.ErasedRecord) bool { return !wire.ErasedRecords(known[like.Partition]).Has(r) }

@@ -148,7 +148,7 @@ func (r *round) promote(co *task.Coro) error {
 		}
 		return r.enter(co, r.Next()) // the next version of the record fences late imports
 	}
-	if err := co.Steps(r.reopenDelayTopics, r.promoteTopics); err != nil {
+	if err := co.Steps(r.dropErasedDelays, r.reopenDelayTopics, r.promoteTopics); err != nil {
 		return err
 	}
 	return r.enter(co, r.Next())

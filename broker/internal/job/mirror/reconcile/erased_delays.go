@@ -1,0 +1,54 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
+	"github.com/teralog/teralog/broker/internal/job/mirror/host"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/wire"
+)
+
+// maxDropped keeps the work of one request within one append of a delay coordinator.
+const maxDropped = 64
+
+// dropErasedDelays cancels the delayed records that a forced promotion has made pending although an erasure
+// has cancelled them in the source. It precedes the opening of the topics, and may be repeated.
+func (r *round) dropErasedDelays(co *task.Coro) error {
+	image := r.Image()
+	recovered := func(t *coord.Topic) bool {
+		if t == nil || t.Config.Mirror != coord.MirrorTarget || !r.Promotes(t.Name) {
+			return false
+		}
+		on, _ := meta.RecoveredOf(image, r.ID, t)
+		return on.Delays > 0
+	}
+	var notes []coord.Op
+	var drops []checkpoint.DropRequest
+	for h := range erased.Headers(image) {
+		if !r.Forced || h.Awaits != r.Name || !slices.ContainsFunc(h.Topics, func(name string) bool { return recovered(image.Topic(name)) }) {
+			continue
+		}
+		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "delayed records",
+			Detail: "the promotion has returned to an older state of the source, so one that was delivered there may be pending again; create the erasure again"}
+		if !slices.Contains(erased.Notes(image, h.ID), note) {
+			notes = append(notes, erased.NoteOp(h.ID, note))
+		}
+		for p := range erased.Parts(image, h.ID) {
+			if t := image.TopicByID(p.Partition.Topic); recovered(t) && !t.Config.Held() {
+				for some := range slices.Chunk(p.Records().Within(-1, 0), maxDropped) {
+					drops = append(drops, checkpoint.DropRequest{Target: p.Partition, Records: some})
+				}
+			}
+		}
+	}
+	if err := r.reconciler.erasures.put(co, notes); err != nil {
+		return err
+	}
+	return host.Each(co, drops, func(co *task.Coro, d checkpoint.DropRequest) error {
+		return host.About("erased delayed records", checkpoint.AskDelays(co, r.Host, d.Target, d))
+	})
+}
