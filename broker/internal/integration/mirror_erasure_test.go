@@ -239,6 +239,7 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
 	logins := func(c *broker.Config, _ *broker.Env) {
 		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+		c.PurgeWithin = time.Minute // so that an erasure is overdue after ten minutes
 	}
 	synctest.Test(t, func(t *testing.T) {
 		network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
@@ -256,7 +257,10 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 		a.confirms(a.eraseValue("Mallory"))
 		b.wantOnDisk("Mallory", false)
 
-		conn := value(rpc.Dial(a.ctx, network, a.addrs[0], rpc.DialOptions{Credentials: &wire.Credentials{User: "stranger", Password: "secret"}}))(a)
+		dial := func() *rpc.Conn {
+			return value(rpc.Dial(a.ctx, network, a.addrs[0], rpc.DialOptions{Credentials: &wire.Credentials{User: "stranger", Password: "secret"}}))(a)
+		}
+		conn := dial()
 		defer conn.Close()
 		for _, action := range []uint8{wire.MirrorErasuresSync, wire.MirrorErasuresSync, wire.MirrorErasuresLookup} {
 			var resp wire.MirrorErasuresResponse
@@ -271,6 +275,28 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 		req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: name, Topics: []wire.TopicID{orders}}
 		a.fails(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)), "another user has registered")
 		a.want("registrations", a.Broker(1).Image().TableLen("mirror.followers"), 1)
+
+		req.Mirror = "false@x"
+		a.must(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)))
+		id := a.eraseValue("one")
+		overdue := func() bool {
+			return strings.Contains(fmt.Sprint(value(a.Health(a.ctx))(a)), "is not finished: mirror false@x")
+		}
+		a.ctx, b.ctx = t.Context(), t.Context() // without their deadlines
+		time.Sleep(11 * time.Minute)
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "teralog mirror delete false@x", `user "stranger"`)
+		a.want("health names it", overdue(), true)
+		a.must(a.DeleteMirror(a.ctx, "false@x"))
+		a.wantReceipt(id, wire.ErasureRemains, "false@x", "deleted here")
+		a.want("health names it", overdue(), false)
+
+		b.force("dr")
+		a.wantReceipt(a.eraseValue("none"), wire.ErasureRemains, name, "promoted")
+		req.Mirror = "heir" + name[strings.Index(name, "@"):] // only its own user may replace a promoted mirror
+		conn = dial()                                         // the first was idle for too long
+		defer conn.Close()
+		a.must(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)))
+		a.want("registrations", a.Broker(1).Image().TableLen("mirror.followers"), 2)
 	})
 }
 
@@ -297,14 +323,14 @@ func TestForcedPromotionDeliversNoErasedDelay(t *testing.T) {
 		p := value(a.NewProducer(client.ProducerOptions{}))(a)
 		defer p.Close()
 		value(p.ScheduleAll(a.ctx, []client.DelayedRecord{
-			{Record: record("orders", "Mallory-later"), After: time.Hour}, {Record: record("orders", "kept"), After: time.Hour}}))(a)
+			{Record: record("orders", "Mallory-later"), After: 3 * time.Minute}, {Record: record("orders", "kept"), After: 3 * time.Minute}}))(a)
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		b.must(b.PauseMirror(b.ctx, "dr")) // so that its cut keeps the records
 		id := a.eraseValue("Mallory")
 		time.Sleep(time.Minute)
 		a.Kill(1)
-		time.Sleep(time.Hour)
+		time.Sleep(3 * time.Minute)
 
 		b.force("dr")
 		b.wantReceipt(id, wire.ErasureRemains, "delayed records", "create the erasure again")

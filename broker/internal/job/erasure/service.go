@@ -48,6 +48,7 @@ type Service struct {
 	Config
 	replicaLoop, finishLoop, sweepLoop loop
 	rewrites                           atomic.Int64
+	settled                            atomic.Int64 // Health has found that the headers up to this version wait for nothing
 
 	unswept unsweptSet
 	index   partIndex
@@ -143,18 +144,30 @@ func (s *Service) isController() bool { return s.Node.Coord().Controller() == s.
 func (s *Service) Health(r *health.Report) {
 	image := s.Node.Image()
 	late := max(4*s.Purger.Interval, 10*time.Minute) // the records, their copies, and a round to spare
-	for _, id := range s.unswept.all() {
-		h, _ := erased.Find(image, id)
-		if time.Duration(r.Now.Wall-h.Created)*time.Millisecond < late {
+	settled, since := image.TableVersion(erased.HeadersTable), s.settled.Load()
+	if settled == since {
+		return
+	}
+	var overdue string
+	for item := range image.Items(erased.HeadersTable, "") {
+		if item.Version <= since {
 			continue
 		}
-		for _, statement := range s.Receipt(image, h).Statements {
-			if statement.State == wire.ErasureUnconfirmed {
-				r.Warning("erasure_overdue", fmt.Sprintf("erasure %s is not finished: %s: %s", id, statement.Subject, statement.Detail), "teralog erasure describe "+id)
-				return
-			}
+		h := erased.HeaderOf(item)
+		if overdue != "" || time.Duration(r.Now.Wall-h.Created)*time.Millisecond < late {
+			settled = min(settled, item.Version-1)
+			continue
+		}
+		first := s.Receipt(image, h).Statements[0]
+		if first.State > wire.ErasureRemains {
+			settled = min(settled, item.Version-1)
+		}
+		if first.State == wire.ErasureUnconfirmed {
+			overdue = h.ID
+			r.Warning("erasure_overdue", fmt.Sprintf("erasure %s is not finished: %s: %s", h.ID, first.Subject, first.Detail), "teralog erasure describe "+h.ID)
 		}
 	}
+	s.settled.Store(settled)
 }
 
 // Metrics writes the service's metrics.

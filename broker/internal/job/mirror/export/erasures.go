@@ -94,9 +94,9 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 	versions, others := map[wire.TopicID]int64{}, map[wire.TopicID]int{}
 	for item := range f.image.Items(meta.FollowersTable, "") {
 		id, name, role := meta.ReadFollower(item)
-		const userAt = 9 // after the role and the record
+		own := meta.FollowerUser(item) == f.who.Principal || f.who.Superuser
 		switch {
-		case name == f.name && string(item.Value[userAt:]) != f.who.Principal && !f.who.Superuser: // or any reader could confirm in its name
+		case name == f.name && !own: // or any reader could confirm in its name
 			return nil, wire.Errorf(wire.CodeDenied, "another user has registered mirror %s; run `teralog mirror delete %[1]s` in its source first", name)
 		case name == f.name && role != f.role && f.record < wire.NewReader(item.Value[1:]).I64():
 			return nil, host.Invalid("a later request of mirror %s has changed its role", name)
@@ -107,7 +107,7 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 			}
 			changed[id] = role != f.role
 		case name == f.name && readable(id), // its copy is deleted
-			f.topics[id] && f.role == wire.FollowerActive && role != wire.FollowerActive && meta.SameCluster(name, f.name): // it has taken that copy over
+			own && f.topics[id] && f.role == wire.FollowerActive && role != wire.FollowerActive && meta.SameCluster(name, f.name): // it has taken that copy over
 			ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: item.Key, Delete: true})
 		default:
 			others[id]++
@@ -255,22 +255,36 @@ var remainsBecause = map[wire.FollowerRole]string{
 	wire.FollowerTooOld:   "its cluster needs feature level 7, and erases once it has that",
 }
 
+// A registration is what a source knows of a mirror.
+type registration struct {
+	role wire.FollowerRole
+	user string
+}
+
+// registrant tells an operator how to stop a mirror that is not one of theirs, since any reader may register one.
+func (m registration) registrant() string {
+	if m.user == "" {
+		return ""
+	}
+	return fmt.Sprintf("; it belongs to the user %.100q, who can register it again while allowed to read the topic", m.user)
+}
+
 // mirrorsOf returns the other clusters' mirrors of an erasure's topics.
-func mirrorsOf(image *coord.Image, h erased.Header) map[string]wire.FollowerRole {
+func mirrorsOf(image *coord.Image, h erased.Header) map[string]registration {
 	if image.TableLen(meta.FollowersTable)+image.TableLen(meta.HoldsTable) == 0 {
 		return nil
 	}
-	roles, topics := map[string]wire.FollowerRole{}, topicsOf(image, h)
+	roles, topics := map[string]registration{}, topicsOf(image, h)
 	for _, id := range topics {
 		for item := range image.Items(meta.HoldsTable, meta.TopicPrefix(id)) { // all that an older release leaves here
 			_, name := meta.SplitKey(item.Key)
-			roles[name] = wire.FollowerTooOld
+			roles[name] = registration{role: wire.FollowerTooOld}
 		}
 	}
 	for _, id := range topics {
 		for item := range image.Items(meta.FollowersTable, meta.TopicPrefix(id)) {
 			_, name, role := meta.ReadFollower(item)
-			roles[name] = role
+			roles[name] = registration{role, meta.FollowerUser(item)}
 		}
 	}
 	return roles
@@ -278,17 +292,17 @@ func mirrorsOf(image *coord.Image, h erased.Header) map[string]wire.FollowerRole
 
 // ErasureStatements names the mirrors that have no current note in a receipt, and the source that a standby waits for.
 func ErasureStatements(image *coord.Image, h erased.Header) (all []wire.ErasureStatement) {
-	for name, role := range mirrorsOf(image, h) {
+	for name, m := range mirrorsOf(image, h) {
 		note, item := noteOf(image, h.ID, name)
 		switch {
 		case item.Version > h.Version || note.State > wire.ErasureRemains:
-		case role != wire.FollowerActive:
-			all = append(all, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject(name), Detail: remainsBecause[role]})
+		case m.role != wire.FollowerActive:
+			all = append(all, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject(name), Detail: remainsBecause[m.role]})
 		case h.Phase < erased.Swept && isHeld(image, h):
 			all = append(all, wire.ErasureStatement{State: wire.ErasureHeld, Subject: subject(name), Detail: "it follows when the hold ends"})
 		default:
 			all = append(all, wire.ErasureStatement{State: wire.ErasureUnconfirmed, Subject: subject(name),
-				Detail: "it has not confirmed; if it is gone for good, run `teralog mirror delete " + name + "`"})
+				Detail: "it has not confirmed; if it is gone for good, run `teralog mirror delete " + name + "`" + m.registrant()})
 		}
 	}
 	slices.SortFunc(all, func(a, b wire.ErasureStatement) int { return cmp.Compare(a.Subject, b.Subject) })

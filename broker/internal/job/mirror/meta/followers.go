@@ -21,6 +21,9 @@ func ReadFollower(item coord.Item) (topic wire.TopicID, mirror string, role wire
 	return topic, mirror, wire.FollowerRole(item.Value[0])
 }
 
+// FollowerUser returns the user who has registered an item of FollowersTable.
+func FollowerUser(item coord.Item) string { return string(item.Value[9:]) }
+
 // SameCluster reports whether two names of the form mirror@cluster have the same cluster.
 func SameCluster(a, b string) bool {
 	_, a, _ = strings.Cut(a, "@")
