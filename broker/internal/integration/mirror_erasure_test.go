@@ -90,7 +90,7 @@ func TestMirrorErasesAndConfirms(t *testing.T) {
 		a.confirms(id)
 		b.wantOnDisk("Mallory", false)
 		b.holds("orders", "0:one 2:two")
-		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@", "1 records")
+		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@", "1 records", "only the mirror still has")
 		e := value(b.Operator().ListErasures(b.ctx))(b)[0]
 		b.want("the standby's erasure", []any{e.ID == id, e.Reference, e.Records, e.State}, "[true ticket 7 1 confirmed]")
 

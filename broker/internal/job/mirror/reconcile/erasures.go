@@ -229,6 +229,9 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 	return errors.Join(err, f.settle(co))
 }
 
+const confirmedFormat = "%d records and %d copies; confirmed by all its replicas; " +
+	"a record that only the mirror still has, such as one that its source had trimmed or expired, was not found and stays there"
+
 // reports leaves out the mirrors in the source's cluster, which during a failback would wait for each other.
 func (f *erasureFollower) reports() (all []wire.ErasureReport) {
 	image := f.Image()
@@ -241,7 +244,7 @@ func (f *erasureFollower) reports() (all []wire.ErasureReport) {
 		statements := slices.DeleteFunc(receipt.Statements, func(s wire.ErasureStatement) bool {
 			return f.inSource(s.Subject) || s.Subject == meta.SourceSubject && !e.final
 		})
-		r := wire.ErasureReport{ID: id, Digest: e.digest, Detail: fmt.Sprintf("%d records and %d copies; confirmed by all its replicas", receipt.Records, receipt.Copies)}
+		r := wire.ErasureReport{ID: id, Digest: e.digest, Detail: fmt.Sprintf(confirmedFormat, receipt.Records, receipt.Copies)}
 		if len(statements) > 0 && statements[0].State != wire.ErasureConfirmed {
 			r.State, r.Detail = statements[0].State, fmt.Sprintf("%.400s", statements[0].Subject+": "+statements[0].Detail)
 		}
