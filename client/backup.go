@@ -177,6 +177,12 @@ func (b Backups) Cancel(ctx context.Context, job BackupJob) error {
 	return err
 }
 
+// Forget makes erasures stop waiting for a location that is gone for good. It deletes nothing there.
+func (b Backups) Forget(ctx context.Context, url string) error {
+	_, err := b.call(ctx, backupapi.Request{Action: backupapi.Forget, URL: url})
+	return err
+}
+
 // Wait returns the job once it is done, or with an error once it has failed or is
 // blocked. progress, if not nil, is told of each change before that.
 func (b Backups) Wait(ctx context.Context, job BackupJob, progress func(BackupJob)) (BackupJob, error) {

@@ -27,6 +27,7 @@ func Backup(ctx context.Context, args []string, in io.Reader, out, notes io.Writ
 		{"schedule", "take backups at an interval, and delete old ones", backupSchedule},
 		{"status", "show the schedule and the latest jobs", backupStatus},
 		{"cancel", "stop the running job", backupCancel},
+		{"forget", "stop storing erasures at a URL that is gone", backupForget},
 	}, args, in, out, notes)
 }
 
@@ -215,6 +216,27 @@ func backupDelete(ctx context.Context, args []string, in io.Reader, out, notes i
 			}
 		}
 		return b.Delete(ctx, f.url, *id)
+	})
+}
+
+func backupForget(ctx context.Context, args []string, in io.Reader, out, notes io.Writer) error {
+	f := newBackupFlags(`Usage: teralog backup forget --from URL --yes [flags]
+
+Stops storing erasures at a URL that is gone for good, so that none waits for it.
+It deletes nothing: a backup that is still there would bring erased records back.
+`, "from", out, notes)
+	f.addYes()
+	return f.flags.run(ctx, args, 0, 0, func(c *client.Client, _ []string) error {
+		if f.url == "" {
+			return usageError("--from is required")
+		}
+		if err := confirm(ctx, in, notes, f.yes, "forget the backups at "+printable(f.url), f.url); err != nil {
+			return err
+		}
+		if err := c.Operator().Backups().Forget(ctx, f.url); err != nil {
+			return err
+		}
+		return f.report(map[string]string{"url": f.url}, "forgot the backups at %s", printable(f.url))
 	})
 }
 

@@ -61,6 +61,8 @@ func TestBackupManual(t *testing.T) {
 	s.fails("backup restore --from file://"+dir, "", exitUsage, "--yes")
 	s.fails("backup restore --yes --topics , --from file://"+dir, "", exitUsage, "--topics")
 	s.fails("backup cancel", "", 1, "no job")
+	s.fails("backup forget --from file:///gone", "", exitUsage, "--yes")
+	s.fails("backup forget --from file:///gone --yes", "", exitUsage, "no backups")
 	s.fails("backup create --max-pause 0s --to file://"+dir, "", exitUsage, "pause")
 
 	if page, err = os.ReadFile("../../docs/recover/runbooks.md"); err != nil {

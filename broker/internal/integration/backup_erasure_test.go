@@ -477,6 +477,35 @@ func TestReceiptWaitsForBackupStore(t *testing.T) {
 	})
 }
 
+func TestForgottenLocationIsNotAwaited(t *testing.T) {
+	testenv.Medium(t)
+	withBackupRig(t, 1, func(r *backupRig) {
+		r.topic("t")
+		r.writeAroundPerson()
+		r.backUp()
+		r.store.BeforeOp(func(vfs.Op) error { return errors.New("the store is gone") })
+		id := r.startErasingPerson("t")
+		time.Sleep(time.Minute)
+		r.wantText(fmt.Sprint(must(r.c.Operator().DescribeErasure(r.ctx, id))), "teralog backup forget --from "+r.url, true)
+		r.says(r.Forget(r.ctx, "file:///other"), "knows of no backups")
+		for range 2 {
+			r.ok(r.Forget(r.ctx, r.url))
+		}
+		r.wantText(r.finalReceipt(id), "remains backups at "+r.url+" the location was forgotten", true)
+		r.wantText(r.finalReceipt(r.startErasingPerson("t")), "backup", false)
+		if r.finds("erasure_overdue") {
+			r.t.Fatal("health still reports the location")
+		}
+
+		r.store.BeforeOp(nil)
+		r.backUp() // which makes it known again, with the erasures that it lacks
+		time.Sleep(time.Minute)
+		if len(r.storedErasures()) != 1 {
+			r.t.Fatalf("got %v, want the erasure beside the first backup", r.storedErasures())
+		}
+	})
+}
+
 func TestStoredErasureIsEncrypted(t *testing.T) {
 	testenv.Medium(t)
 	keys := keysOf("a")

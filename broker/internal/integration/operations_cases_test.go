@@ -625,6 +625,7 @@ func operationCases(x *subject) map[string]operationCase {
 		"backup.restore":  {requests: []any{backupapi.Request{Action: backupapi.Restore}.Message()}},
 		"backup.verify":   {requests: []any{backupapi.Request{Action: backupapi.Verify}.Message()}},
 		"backup.delete":   {requests: []any{backupapi.Request{Action: backupapi.Delete}.Message()}},
+		"backup.forget":   {requests: []any{backupapi.Request{Action: backupapi.Forget}.Message()}},
 		"backup.cancel":   {requests: []any{backupapi.Request{Action: backupapi.Cancel}.Message()}},
 		"backup.schedule": {requests: []any{backupapi.Request{Action: backupapi.Schedule}.Message()}},
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/teralog/teralog/broker/internal/job/backup"
 	"github.com/teralog/teralog/internal/api/backupapi"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -24,6 +25,8 @@ var backupOps = []*Operation{
 	backupChange("backup.delete", backupapi.Delete),
 	backupChange("backup.cancel", backupapi.Cancel),
 	backupChange("backup.schedule", backupapi.Schedule),
+	{Name: "backup.forget", Needs: Rights{Cluster: alter}, Superuser: true, Audit: "backup.forget", Level: feature.Erasures, subject: "forgetting a backup location",
+		native: serveBackup, actions: []any{backupapi.Forget}, check: on(checkBackup)},
 }
 
 func backupChange(name, action string) *Operation {

@@ -18,6 +18,7 @@ const (
 	Delete  = "delete"
 
 	Cancel   = "cancel"
+	Forget   = "forget"
 	Schedule = "schedule"
 	List     = "list"
 	Status   = "status"
@@ -79,7 +80,7 @@ func Parse(m *wire.BackupRequest) (r Request, _ error) {
 	if err := d.Decode(&r); err != nil {
 		return r, wire.Errorf(wire.CodeInvalidRequest, "backup request: %.200s", err)
 	}
-	if !slices.Contains([]string{Create, Restore, Verify, Delete, Cancel, Schedule, List, Status}, r.Action) {
+	if !slices.Contains([]string{Create, Restore, Verify, Delete, Cancel, Forget, Schedule, List, Status}, r.Action) {
 		return r, wire.Errorf(wire.CodeInvalidRequest, "there is no backup action %.40q", r.Action)
 	}
 	return r, nil

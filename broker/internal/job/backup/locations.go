@@ -184,7 +184,7 @@ func (d *driver) recordSource() error {
 		}
 		l.Series = append(l.Series, other)
 	}
-	return d.put(append(d.sourceOps(image), l.op()))
+	return d.put(append(append(d.sourceOps(image), pruneSources(image)...), l.op()))
 }
 
 // hasErased reports whether the cluster has erased from a topic of the backup.
@@ -228,7 +228,7 @@ func (s *Service) ErasureStatements(image *coord.Image, h erased.Header) (all []
 			stored.State = wire.ErasureRemains
 			stored.Detail = "this cluster was restored from there, and cannot store the erasure there, so another would get the records back: " + l.Trouble
 		case l.Trouble != "":
-			stored.Detail += ": " + l.Trouble
+			stored.Detail += ": " + l.Trouble + "; if the location is gone for good, run `teralog backup forget --from " + l.URL + "`"
 		}
 		all = append(append(all, stored), l.holders(image, st.Schedule, h, version)...)
 	}

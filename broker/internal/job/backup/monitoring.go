@@ -43,7 +43,7 @@ func (s *Service) Health(r *health.Report) {
 	}
 	for _, l := range locations(s.Node.Image(), st) {
 		if l.Trouble != "" && slices.Contains(l.Series, st.Series) {
-			r.Warning("erasure_overdue", fmt.Sprintf("erasures cannot be stored beside the backups at %s: %s", l.URL, l.Trouble), "teralog erasure ls")
+			r.Warning("erasure_overdue", fmt.Sprintf("erasures cannot be stored beside the backups at %s: %s; if that is gone for good, run `teralog backup forget`", l.URL, l.Trouble), "teralog erasure ls")
 		}
 	}
 	if st.overdue(r.Now.Wall) {

@@ -39,6 +39,10 @@ func (s *Service) Serve(who *admission.Caller, m *wire.BackupRequest, reply func
 				reply(nil, err)
 				return
 			}
+			if r.Action == backupapi.Forget {
+				s.forget(r.URL, func(err error) { respond(backupapi.Response{}, err) })
+				return
+			}
 			s.change(r, respond)
 		})
 	case !s.listings.Submit(func() { respond(s.list(r)) }, func() { reply(nil, task.ErrPanic) }):
@@ -51,7 +55,7 @@ var jobName = regexp.MustCompile(`^[0-9A-Za-z-]{1,64}$`)
 func (c *Config) checkRequest(who *admission.Caller, r backupapi.Request) error {
 	schedule := r.Action == backupapi.Schedule
 	switch {
-	case r.Action == backupapi.Status, r.Action == backupapi.Cancel, schedule && r.URL == "" && r.Every == 0:
+	case r.Action == backupapi.Status, r.Action == backupapi.Cancel, r.Action == backupapi.Forget, schedule && r.URL == "" && r.Every == 0:
 		return nil
 	case !schedule && r.Action != backupapi.List && !jobName.MatchString(r.Job):
 		return invalid("a job's name has 1 to 64 letters, digits and dashes")
