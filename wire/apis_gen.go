@@ -130,7 +130,7 @@ var apis = [...]apiRow{
 	APIRestoreTopic:    {"RestoreTopic", 0, 0, fresh[RestoreTopicRequest], fresh[RestoreTopicResponse], 40},
 	APIAlterMirror:     {"AlterMirror", 0, 1, fresh[AlterMirrorRequest], fresh[AlterMirrorResponse], 40},
 	APIDescribeMirrors: {"DescribeMirrors", 0, 2, fresh[DescribeMirrorsRequest], fresh[DescribeMirrorsResponse], 2},
-	APIMirrorFetch:     {"MirrorFetch", 0, 2, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
+	APIMirrorFetch:     {"MirrorFetch", 0, 3, fresh[MirrorFetchRequest], fresh[MirrorFetchResponse], 4},
 	APIMirrorHold:      {"MirrorHold", 0, 0, fresh[MirrorHoldRequest], fresh[MirrorHoldResponse], 4},
 	APIAuthenticate:    {"Authenticate", 0, 1, fresh[AuthenticateRequest], fresh[AuthenticateResponse], 4},
 	APIAlterUser:       {"AlterUser", 0, 1, fresh[AlterUserRequest], fresh[AlterUserResponse], 40},

@@ -2613,6 +2613,9 @@ func (m *MirrorFetchRequest) AppendTo(dst []byte, v Version) []byte {
 		dst = Append64(dst, m.Session)
 		dst = Append32(dst, m.Sequence)
 	}
+	if v >= 3 {
+		dst = AppendBool(dst, m.Registers)
+	}
 	return dst
 }
 
@@ -2627,6 +2630,10 @@ func (m *MirrorFetchRequest) Decode(r *Reader, v Version) {
 	if v >= 1 {
 		m.Session = r.U64()
 		m.Sequence = r.U32()
+	}
+	m.Registers = false
+	if v >= 3 {
+		m.Registers = r.Bool()
 	}
 	m.check(r)
 }

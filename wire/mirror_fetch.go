@@ -10,8 +10,9 @@ import (
 
 // MirrorFetchRequest is a consumer's fetch with a compressed response.
 //
-//wire:api 53 versions=0-2 memory=4
+//wire:api 53 versions=0-3 memory=4
 //wire:since 1 Session Sequence
+//wire:since 3 Registers
 type MirrorFetchRequest struct {
 	Codec         Codec
 	MaxWaitMillis uint32
@@ -22,6 +23,8 @@ type MirrorFetchRequest struct {
 	// that have caught up. 0 asks for none, and 1 for a new one in place of Session.
 	Session  uint64
 	Sequence uint32
+
+	Registers bool // the mirror makes itself known with a MirrorErasuresRequest
 }
 
 func (m *MirrorFetchRequest) check(r *Reader) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -241,6 +242,83 @@ func (u upgradeUser) mirrorAndReturn(other *upgradeRig) {
 	move(u.node(u.via).listen, other, other.admin)
 	u.ok(u.c.DeleteTopic(u.ctx, u.id))
 	move(other.node(1).listen, u.upgradeRig, u.c)
+}
+
+// The source is upgraded first, so its standby cannot erase for a while.
+func TestErasureHalfwayThroughAnUpgrade(t *testing.T) {
+	source, standby := startRelease(t, 1), startRelease(t, 1)
+	ctx := source.ctx
+	source.must(source.admin.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: 1}))
+	p, err := source.admin.NewProducer(client.ProducerOptions{Linger: time.Minute})
+	source.ok(err)
+	defer p.Close()
+	writeBatch := func(values ...string) {
+		for _, v := range values {
+			source.ok(p.ProduceAsync(ctx, client.Record{Topic: "t", Value: []byte(v)}, nil))
+		}
+		source.ok(p.Flush(ctx))
+	}
+	wantCopy := func(want string) {
+		standby.await("the standby has "+want, func() error {
+			x, err := standby.admin.NewConsumer(client.ConsumerOptions{})
+			standby.ok(err)
+			defer x.Close()
+			var got []string
+			for err = x.AssignTopic(ctx, "t", client.Range{From: client.Start(), To: client.End()}); err == nil; {
+				var records []client.Message
+				records, err = x.Poll(ctx)
+				for _, m := range records {
+					got = append(got, string(m.Value))
+				}
+			}
+			if err != client.ErrEnd || fmt.Sprint(got) != want {
+				return fmt.Errorf("it has %v: %w", got, err)
+			}
+			return nil
+		})
+	}
+	erase := func(value string) string {
+		match := func(r *client.FoundRecord) (bool, error) { return string(r.Value) == value, nil }
+		plan, err := source.admin.Operator().PlanErasure(ctx, client.ErasureQuery{Topics: []string{"t"}, Match: match})
+		source.ok(err)
+		id, err := plan.Erase(ctx, client.ErasureOptions{Urgent: true})
+		source.ok(err)
+		return id
+	}
+	wantReceipt := func(id string, state wire.ErasureState, text string) {
+		source.await("the receipt names "+text, func() error {
+			e, err := source.admin.Operator().DescribeErasure(ctx, id)
+			if err == nil && (e.State != state || !strings.Contains(fmt.Sprint(e), text)) {
+				err = fmt.Errorf("it is %v", e)
+			}
+			return err
+		})
+	}
+	upgrade := func(r *upgradeRig) {
+		r.await("the level is raised", func() error { return r.admin.UpgradeCluster(ctx, false) })
+	}
+	writeBatch("a", "Mallory")
+	access := wire.MirrorAccess{User: superuser.User, Password: superuser.Password}
+	source.ok(standby.admin.CreateMirror(ctx, wire.MirrorSpec{Name: "dr", Source: []string{source.node(1).listen}, Topics: []string{"t"}, Access: access}))
+	wantCopy("[a Mallory]")
+	source.restart(1, source.current)
+	upgrade(source)
+	first := erase("Mallory") // the copy's last batch is thinned
+	wantReceipt(first, wire.ErasureRemains, "remains mirror unnamed@0.7.0")
+
+	source.ok(standby.admin.PauseMirror(ctx, "dr"))
+	writeBatch("Oscar", "b")
+	writeBatch("Oscar") // it gets a thinned batch and an empty one
+	wantReceipt(erase("Oscar"), wire.ErasureRemains, "remains mirror unnamed@0.7.0")
+	standby.restart(1, standby.release)
+	source.ok(standby.admin.ResumeMirror(ctx, "dr"))
+	writeBatch("c")
+	wantCopy("[a Mallory b c]")
+
+	standby.restart(1, standby.current)
+	upgrade(standby)
+	wantReceipt(first, wire.ErasureConfirmed, "confirmed mirror dr@")
+	wantCopy("[a b c]")
 }
 
 func (u upgradeUser) moveAndDrain() {

@@ -47,6 +47,8 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 		case wire.MirrorErasuresSync:
 			if err := checkHolder(req.Mirror); err != nil {
 				return err
+			} else if req.Mirror == unnamedMirror {
+				return host.Invalid("the name %s is reserved", unnamedMirror)
 			}
 			f := follower{image: image, name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld), topics: map[wire.TopicID]bool{}}
 			for _, id := range req.Topics {
@@ -118,8 +120,12 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 			return nil, tooManyMirrors(f.image.TopicByID(id))
 		}
 		if added[id] || changed[id] {
-			ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + f.name, Value: append(wire.Append64([]byte{byte(f.role)}, f.record), f.who.Principal...),
-				Expect: cmp.Or(versions[id], coord.Absent)})
+			op := followerOp(id, f.name, f.role, f.record, f.who)
+			op.Expect = cmp.Or(versions[id], coord.Absent)
+			ops = append(ops, op)
+			if item, found := f.image.Get(meta.FollowersTable, meta.TopicPrefix(id)+unnamedMirror); found && meta.FollowerUser(item) == f.who.Principal {
+				ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: item.Key, Delete: true}) // it has been upgraded, or its next fetch registers it again
+			}
 		}
 	}
 	if len(ops) == 0 {

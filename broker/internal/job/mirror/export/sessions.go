@@ -83,6 +83,9 @@ func (all *sourceSessions) attach(f *dataplane.Fetch, req *wire.MirrorFetchReque
 
 // follow moves x to image, and reports whether it can go on with a request for the named positions.
 func (x *sourceSession) follow(image *coord.Image, named []wire.FetchPartition, now time.Duration) bool {
+	if image.Level() != x.seen.Level() || image.TableVersion(meta.FollowersTable) != x.seen.TableVersion(meta.FollowersTable) {
+		return false // the mirror names its partitions again; see registerUnnamed
+	}
 	maps.DeleteFunc(x.changedAt, func(_ wire.TopicID, at time.Duration) bool { return now-at > replicasFollowIn })
 	for c := range image.Changes(x.seen) {
 		if c.Old == c.New && servedAlike(x.seen.TopicByID(c.ID.Topic), c.Topic) {

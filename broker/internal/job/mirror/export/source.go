@@ -1,6 +1,7 @@
 package export
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/dataplane"
@@ -16,7 +17,8 @@ import (
 type Source struct {
 	*host.Host
 	access.Server
-	served sourceSessions
+	served      sourceSessions
+	registering atomic.Bool // a command of registerUnnamed is under way
 }
 
 // New returns one without sessions.
@@ -41,6 +43,9 @@ func (s *Source) ServeFetch(who *admission.Caller, req *wire.MirrorFetchRequest,
 		reply(nil, err)
 	}
 	respond := func() {
+		if !req.Registers {
+			s.registerUnnamed(who, f.Results)
+		}
 		resp.Woken, resp.Quota = f.Positions[len(req.Partitions):], f.QuotaMessage()
 		for i := range f.Results {
 			s.rereadStart(&f.Results[i])

@@ -84,7 +84,7 @@ func (r *Fetcher) copyFence(f fetched, done func(error)) {
 // confirmFences asks in one request about the fences that lie at the source's log ends,
 // where another leader could still add older records. It sets fetched.unconfirmed.
 func (r *Fetcher) confirmFences(to upstream.Route, all []fetched, done func()) {
-	req, resp := &wire.MirrorFetchRequest{MaxBytes: 1}, new(wire.MirrorFetchResponse)
+	req, resp := &wire.MirrorFetchRequest{MaxBytes: 1, Registers: true}, new(wire.MirrorFetchResponse)
 	var asked []*fetched
 	for i := range all {
 		if f := &all[i]; f.atFence && f.fence.epoch > 0 && max(f.next.end, f.result.LogStart) >= f.result.End {

@@ -136,6 +136,7 @@ func (r *Fetcher) fetch(to upstream.Route, partitions []*partition, maxBytes int
 	}
 	req := &wire.MirrorFetchRequest{
 		Codec: r.Codec, MaxWaitMillis: uint32(upstream.FetchWait.Milliseconds()), MaxBytes: uint32(maxBytes), Session: s.id, Sequence: s.sequence,
+		Registers: true,
 	}
 	for _, p := range partitions {
 		q := p.fetchPosition(req.MaxBytes)

@@ -105,7 +105,7 @@ func (m *Client) DeniesReading(co *task.Coro, t wire.TopicMeta) (bool, error) {
 		return false, errors.New("partition 0 of the source has no leader")
 	}
 	p, resp := t.Partitions[0], new(wire.MirrorFetchResponse)
-	req := &wire.MirrorFetchRequest{MaxBytes: 1, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
+	req := &wire.MirrorFetchRequest{MaxBytes: 1, Registers: true, Partitions: []wire.FetchPartition{{Topic: t.ID, Offset: -1, Epoch: p.Epoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}}}
 	frame, err := m.CallBuf(co, Route{m.Addr(p.Leader), AdminRoute}, req, resp)
 	if err != nil {
 		return false, err

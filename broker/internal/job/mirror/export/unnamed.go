@@ -1,0 +1,37 @@
+package export
+
+import (
+	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/wire"
+)
+
+// unnamedMirror stands for the mirrors of release 0.7.0, which neither erase nor tell their names.
+// It is replaced when a mirror of the same user registers.
+const unnamedMirror = "unnamed@0.7.0"
+
+// registerUnnamed makes the receipts name such a mirror for the topics that it has read. If that fails, a later fetch repeats it.
+func (s *Source) registerUnnamed(who *admission.Caller, results []wire.FetchResult) {
+	image, seen := s.Image(), map[wire.TopicID]bool{}
+	var ops []coord.Op
+	for _, r := range results {
+		if r.Code != wire.CodeOK || seen[r.Topic] || r.Topic < wire.FirstUserTopic {
+			continue
+		}
+		seen[r.Topic] = true
+		op := followerOp(r.Topic, unnamedMirror, wire.FollowerTooOld, 0, who)
+		if _, known := image.Get(op.Table, op.Key); !known {
+			ops = append(ops, op)
+		}
+	}
+	if len(ops) > 0 && image.Level() >= feature.Erasures && !s.registering.Swap(true) {
+		s.Submit(coord.Put{Ops: erased.Fitting(ops)}, func(coord.Result, error) { s.registering.Store(false) })
+	}
+}
+
+func followerOp(id wire.TopicID, name string, role wire.FollowerRole, record int64, who *admission.Caller) coord.Op {
+	return coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + name, Value: append(wire.Append64([]byte{byte(role)}, record), who.Principal...)}
+}
