@@ -75,6 +75,39 @@ func TestErasureWaitsForABrokerThatLostItsReplica(t *testing.T) {
 	}
 }
 
+// The replica returns with its old files, which are damaged and less compacted than the others, while the topic is in the trash or not.
+func TestErasureRepairsACompactedReplicaThatWasMovedBack(t *testing.T) {
+	testenv.Medium(t)
+	for _, trashed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLogRig(t, 3)
+			r.ok(r.create("cleanup.policy=compact", "trash.period=3d"))
+			move := func(nodes ...wire.NodeID) {
+				r.ok(r.c.MovePartitions(t.Context(), []wire.PartitionMove{{ID: r.id, Replicas: nodes}}, false))
+				time.Sleep(time.Minute)
+			}
+			r.fill(0, 5)
+			r.put(hidden("a"))
+			r.put(hidden("a"))
+			r.awaitISR(3)
+			r.Stop(3)
+			r.ok(r.Disk(3).FlipBit("data/topics/t/partition-0000/00000000000000000000.log", wire.HeaderSize+1, 0))
+			move(1, 2)
+			id := r.startErasure(2, true)
+			r.awaitErasure(id, wire.ErasureUnconfirmed)
+			if move(3, 1, 2); trashed {
+				r.deleteTopic("t")
+			}
+			r.Restart(3)
+			r.awaitErasure(id, wire.ErasureConfirmed)
+			if r.wantHolders(0); !trashed {
+				r.Await("node 3 leads", func() bool { return r.state().Leader == 3 })
+				r.want(client.Start(), 0, 5)
+			}
+		})
+	}
+}
+
 func TestErasurePurgesWhatWasTrimmed(t *testing.T) {
 	withOneBroker(t, func(r *logRig) {
 		r.put(hidden("a"))

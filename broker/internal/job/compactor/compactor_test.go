@@ -120,3 +120,17 @@ func TestRepairUnderAHoldKeepsTombstones(t *testing.T) {
 	h.Must(compact(h, c, p))
 	wantRemoved(t, c, 5)
 }
+
+func TestRepairInTheTrashGetsItsCompaction(t *testing.T) {
+	h, c, p := start(t, "cleanup.policy=compact", "trash.period=3d")
+	h.Append(p, "k=newer")
+	h.Must(h.Submit(coord.DeleteTopic{ID: p.ID().Topic}))
+	h.Advance(2 * time.Minute)
+	wantRemoved(t, c, 0)
+
+	read := &peer.ReplicaReadRequest{ID: p.ID(), To: 2, Cleaned: 2} // the damaged replica had compacted that far
+	h.Want(wire.CodeBusy, h.Call(h.Set.ServePeer, read, new(peer.ReplicaReadResponse)))
+	h.Advance(time.Minute)
+	h.Must(h.Call(h.Set.ServePeer, read, new(peer.ReplicaReadResponse)))
+	wantRemoved(t, c, 1)
+}
