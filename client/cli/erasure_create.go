@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/schema/recordfilter"
@@ -77,6 +78,9 @@ func (s *personSearch) plan(ctx context.Context, c *client.Client, topics []stri
 		plan, err = c.Operator().PlanErasure(ctx, q)
 		return err
 	})
+	if err == nil && plan.Total() == 0 && s.selector.Padded() { // an empty result would pass for a proof
+		return nil, usageError("--filter: nothing matches, and a text begins or ends with a space or a line break; remove that")
+	}
 	return plan, err
 }
 
@@ -100,7 +104,7 @@ func erasureCreate(ctx context.Context, args []string, in io.Reader, out, notes 
 	f.Alias("yes", "y")
 	return f.run(ctx, args, 1, math.MaxInt, func(c *client.Client, topics []string) error {
 		defer s.selector.close()
-		if s.selector.Reveals(o.Reference) {
+		if o.Reference = strings.TrimSpace(o.Reference); s.selector.Reveals(o.Reference) {
 			return usageError("--reference contains the text of a filter, and would keep what you erase; use a ticket's number")
 		}
 		examples, shown := newTable("EXAMPLE", "KEY", "VALUE"), 0

@@ -23,6 +23,8 @@ func TestErasureIsHardToMisuse(t *testing.T) {
 		"orders":                                     "a condition on the key",
 		"orders --filter value~c-1042":               "only FIELD=TEXT",
 		"orders --filter value.customer=":            "cannot be empty",
+		"orders --filter 'value.customer=c-1042\r'":  "a line break",
+		"orders --filter 'key= o-1'":                 "a space",
 		"orders --filter partition=0":                "a condition on the key",
 		"orders --count 3" + byPerson:                "2 records match",
 		"orders --reference 'for c-1042'" + byPerson: "--reference contains",
@@ -64,7 +66,7 @@ func TestErasureWithLogins(t *testing.T) {
 		s.run("user create "+user+" --password-file monitor.password", "")
 	}
 	s.run("acl allow --principal clerk --topic orders --group g --op read", "")
-	const create = "erasure create orders --wait --yes --reference T-7 --auth-user clerk" + byPerson
+	const create = "erasure create orders --wait --yes --reference 'T-7\r' --auth-user clerk" + byPerson
 	wantOutcome(s, create, exitAuth, "delete")
 	s.run("acl allow --principal clerk --topic orders --op delete", "")
 	wantOutcome(s, create, exitPartly, "clerk", "T-7", "2 records; confirmed by nodes [1]", "1 dead letters discarded", "unreadable records")

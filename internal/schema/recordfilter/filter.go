@@ -139,6 +139,13 @@ func (f Filter) CheckIdentifies() error {
 	return nil
 }
 
+// Padded reports whether the text of a condition begins or ends with white space, as one from a file or a spreadsheet may.
+func (f Filter) Padded() bool {
+	return slices.ContainsFunc(f, func(c Condition) bool {
+		return c.field.part != keyBytes && len(bytes.TrimSpace(c.texts[0])) < len(c.texts[0])
+	})
+}
+
 // Reveals reports whether a text contains what a condition on a record's content asks for, if that is long enough to identify someone.
 func (f Filter) Reveals(text string) bool {
 	return slices.ContainsFunc(f, func(c Condition) bool {
