@@ -6,15 +6,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testenv"
-	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -34,13 +31,7 @@ func TestCostOfAThousandErasures(t *testing.T) {
 	defer cancel()
 	latencyBefore, cpuBefore, bytesBefore := r.produceLatency(quiet), idleCPU(t), r.metadataBytes()
 
-	var rewrites atomic.Int64
-	r.Disk(1).AfterOp(func(op vfs.Op) {
-		if op.Kind == vfs.OpRename && strings.Contains(op.Name, "topics/t/partition-0000/rewrite-") && strings.Contains(op.Name, ".log") {
-			rewrites.Add(1)
-		}
-	})
-	r.Disk(1).ResetCounts()
+	work := r.countWork()
 	busy, stop := context.WithCancel(ctx)
 	defer stop()
 	latency, began := make(chan string, 1), time.Now()
@@ -60,24 +51,27 @@ func TestCostOfAThousandErasures(t *testing.T) {
 	for _, id := range ids {
 		r.awaitErasure(id, wire.ErasureConfirmed)
 	}
-	finished, written := time.Since(began), r.Disk(1).CountBytes("write:topics/t/")
+	finished, rewrites, written := time.Since(began), work.rewrites.Load(), work.written.Load()
 	stop()
 	latencyMeanwhile := <-latency
 
-	r.Disk(1).ResetCounts()
+	work = r.countWork()
 	version := r.Broker(1).Image().TableVersion("erasures")
 	cpuAfter, bytesAfter := idleCPU(t), r.metadataBytes()
 	t.Logf("%d erasures submitted in %v, confirmed after %v", erasures, submitted.Round(time.Millisecond), finished.Round(time.Millisecond))
-	t.Logf("%d rewrites of %d segments and %d KiB written; one by one, it would be %d rewrites of up to 64 KiB", rewrites.Load(), segments, written>>10, erasures*ordersEach)
+	t.Logf("%d rewrites of %d segments and %d KiB written; one by one, it would be %d rewrites of up to 64 KiB", rewrites, segments, written>>10, erasures*ordersEach)
 	t.Logf("produce latency on another topic: %s before, %s meanwhile", latencyBefore, latencyMeanwhile)
 	t.Logf("idle CPU time a second: %v before, %v after; tables of the metadata: %d bytes before, %d after", cpuBefore, cpuAfter, bytesBefore, bytesAfter)
-	if rounds := int64(submitted/round) + 2; rewrites.Load() == 0 || rewrites.Load() > rounds*int64(segments) {
+	if rounds := int64(submitted/round) + 2; rewrites == 0 || rewrites > rounds*int64(segments) {
 		t.Errorf("want at most one rewrite of each segment in each of %d rounds", rounds)
+	}
+	if written == 0 || written > rewrites*(64<<10) {
+		t.Error("want at most one segment's bytes for each rewrite")
 	}
 	if bytesAfter-bytesBefore > 500*erasures {
 		t.Error("a finished erasure keeps over 500 bytes")
 	}
-	if read := r.Disk(1).CountBytes("read:topics/t/"); read > 0 || r.Broker(1).Image().TableVersion("erasures") != version {
+	if read := work.read.Load(); read > 0 || r.Broker(1).Image().TableVersion("erasures") != version {
 		t.Errorf("finished erasures have read %d bytes, or changed the metadata", read)
 	}
 	if keys, err := r.keys(client.Start()); err != nil || len(keys) != (customers-erasures)*ordersEach {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -332,6 +333,26 @@ func TestQueueGoesOnAfterAnErasure(t *testing.T) {
 	}
 }
 
+// A diskWork counts the rewritten segments of t on node 1, and the bytes that its files have moved.
+type diskWork struct{ rewrites, read, written atomic.Int64 }
+
+// countWork starts a new count.
+func (r *logRig) countWork() *diskWork {
+	w := new(diskWork)
+	r.Disk(1).AfterOp(func(op vfs.Op) {
+		switch {
+		case !strings.Contains(op.Name, "topics/t/"):
+		case op.Kind == vfs.OpRead:
+			w.read.Add(op.N)
+		case op.Kind == vfs.OpWrite:
+			w.written.Add(op.N)
+		case op.Kind == vfs.OpRename && strings.Contains(op.Name, "/rewrite-") && strings.Contains(op.Name, ".log"):
+			w.rewrites.Add(1)
+		}
+	})
+	return w
+}
+
 func TestErasuresShareRewritesAndThenCostNothing(t *testing.T) {
 	testenv.Medium(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -343,12 +364,7 @@ func TestErasuresShareRewritesAndThenCostNothing(t *testing.T) {
 		}
 		r.fill(40, 80)
 		time.Sleep(10 * time.Second)
-		rewrites, ids := 0, []string{}
-		r.Disk(1).AfterOp(func(op vfs.Op) {
-			if op.Kind == vfs.OpRename && strings.Contains(op.Name, "topics/t/partition-0000/rewrite-") && strings.Contains(op.Name, ".log") {
-				rewrites++
-			}
-		})
+		work, ids := r.countWork(), []string{}
 		for n := range 20 {
 			plan, err := r.c.Operator().PlanErasure(ctx, client.ErasureQuery{Topics: []string{"t"},
 				Match: func(f *client.FoundRecord) (bool, error) { return string(f.Key) == fmt.Sprint("person ", n), nil }})
@@ -363,14 +379,13 @@ func TestErasuresShareRewritesAndThenCostNothing(t *testing.T) {
 		}
 		r.wantHolders(0)
 		r.want(client.Start(), 0, 80)
-		r.Disk(1).AfterOp(nil)
-		if rewrites < 1 || rewrites > 2 {
-			t.Errorf("%d segments were rewritten for records that lie in two at most", rewrites)
+		if rewrites := work.rewrites.Load(); rewrites < 1 || rewrites > 2 || work.read.Load() == 0 {
+			t.Errorf("%d segments were rewritten for records that lie in two at most, and %d bytes were read", rewrites, work.read.Load())
 		}
-		r.Disk(1).ResetCounts()
+		work = r.countWork()
 		time.Sleep(20 * time.Minute)
-		if reads := r.Disk(1).CountBytes("read:topics/t/"); reads > 0 {
-			t.Errorf("finished erasures have read %d bytes", reads)
+		if read := work.read.Load(); read > 0 {
+			t.Errorf("finished erasures have read %d bytes", read)
 		}
 	})
 }
