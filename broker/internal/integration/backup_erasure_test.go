@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -435,6 +436,7 @@ func TestErasureDuringRestore(t *testing.T) {
 		job := must(other.Restore(r.ctx, r.url, client.BackupRestoreOptions{Rate: 64 << 10}))
 		other.Await("the record is restored", func() bool { return len(disksearch.Holders(other.Disk(1), personalData)) > 0 })
 		id := r.erasePerson()
+		other.Disk(1).Fail("open:rewrite-", 1, syscall.ENOSPC) // which delays the rewrite
 		for other.Broker(1).Image().Topic("t").Config.Mirror == coord.MirrorRestoring {
 			time.Sleep(time.Millisecond)
 		}
