@@ -156,6 +156,7 @@ func TestAuditMutants(t *testing.T) {
 func TestShareMutants(t *testing.T) {
 	for _, m := range []struct{ name, finding string }{
 		{"share state confirmed before replication", "was delivered after it was finished"},
+		{"share save confirms those behind it", "has two holders"},
 		{"share record skipped at load", "has lost"},
 		{"share lock dropped at load", "has two holders"},
 		{"share key order ignored at load", "is out of order"},

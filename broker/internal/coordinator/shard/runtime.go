@@ -37,8 +37,9 @@ type Topic interface {
 	Read(partition int32, from, bound wire.Offset, maxBytes int) (batches []byte, next wire.Offset, err error)
 	// ReadPart fills buf from a position in the batch that holds an offset, and checks nothing. It may wait for the disk.
 	ReadPart(partition int32, offset wire.Offset, position int64, buf []byte) error
-	// Append writes b with acks=all if this broker leads in exactly that epoch.
-	Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(first wire.Offset, err error))
+	// Append writes b with acks=all if this broker leads in exactly that epoch. Appends reach
+	// the log in the order of the calls. One that would not get the offset at fails with CONFLICT.
+	Append(partition int32, epoch wire.Epoch, at wire.Offset, b wire.Batch, done func(error))
 }
 
 // A State describes the local replica of a shard.

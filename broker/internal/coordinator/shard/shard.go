@@ -15,14 +15,8 @@ const MaxAppendBytes = wire.MaxBatchBytes - 1<<10
 
 const (
 	recordOverhead = 32
-	batchBytes     = 1 << 20  // appends are merged up to this size
 	maxQueuedBytes = 32 << 20 // above this, new requests get BUSY
 	maxWaiters     = 1 << 16  // likewise
-
-	// A batch that the log refused is offered again for a while, which is cheaper
-	// than replaying the log.
-	retryPause = 100 * time.Millisecond
-	maxRetries = 50
 
 	// A leader that can commit nothing for cutOffAfter has probably been replaced.
 	cutOffAfter = 2500 * time.Millisecond
@@ -44,20 +38,12 @@ type Shard struct {
 	committed wire.Offset
 	end       wire.Offset // after the last queued record
 
-	queue       []batch // uncommitted, oldest first
-	queuedBytes int
-	sending     bool // queue[0] is in flight or awaits a retry
-	waiters     []waiter
-	timers      map[*Timer]struct{} // those that are set
+	appends appendQueue
+	waiters []waiter
+	timers  map[*Timer]struct{} // those that are set
 
 	probedAt time.Duration // see CutOff
 	probing  bool
-}
-
-type batch struct {
-	records []Record
-	bytes   int
-	retries int
 }
 
 type waiter struct {
@@ -90,13 +76,7 @@ func (s *Shard) Append(records ...Record) wire.Offset {
 	if size == 0 {
 		return first
 	}
-	if !s.hasUnsent() || s.queue[len(s.queue)-1].bytes+size > batchBytes {
-		s.queue = append(s.queue, batch{})
-	}
-	last := &s.queue[len(s.queue)-1]
-	last.records = append(last.records, records...)
-	last.bytes += size
-	s.queuedBytes += size
+	s.appends.add(first, records, size)
 	s.end += wire.Offset(len(records))
 	return first
 }
@@ -115,7 +95,7 @@ func (s *Shard) Commit(done func(error)) {
 // Confirm is Commit for reads that must not be stale. It waits for a batch sent
 // after the call, which a deposed leader cannot commit.
 func (s *Shard) Confirm(done func(error)) {
-	if !s.hasUnsent() {
+	if !s.appends.hasUnsent() {
 		s.Append(Record{Key: confirmKey, Value: []byte{}})
 	}
 	s.Commit(done)
@@ -136,71 +116,8 @@ func (s *Shard) CutOff() bool {
 	return false
 }
 
-func (s *Shard) hasUnsent() bool { return len(s.queue) > 1 || len(s.queue) == 1 && !s.sending }
-
 func (s *Shard) congested() bool {
-	return s.queuedBytes > maxQueuedBytes || len(s.waiters) > maxWaiters
-}
-
-// flush runs at the end of every turn.
-func (s *Shard) flush() {
-	if s.sending || len(s.queue) == 0 {
-		return
-	}
-	buf, err := s.encode(s.queue[0].records)
-	if err != nil {
-		s.slot.unload(err)
-		return
-	}
-	searched := wire.HeaderSize
-	for i, r := range s.queue[0].records {
-		searched = s.locate(buf.B, searched, s.committed+wire.Offset(i), r.Value)
-	}
-	s.sending = true
-	s.slot.appending.Store(true)
-	s.slot.Topic.Append(s.slot.partition, s.epoch, buf.B, func(first wire.Offset, err error) {
-		buf.Release()
-		s.slot.appending.Store(false)
-		s.Post(func() { s.appended(first, err) })
-	})
-}
-
-func (s *Shard) encode(records []Record) (*mem.Buf, error) {
-	b := wire.NewBuilder(wire.BuilderOptions{Topic: s.slot.TopicID, Partition: s.slot.partition, MaxBytes: wire.MaxBatchBytes})
-	now := s.Now().Wall
-	for _, r := range records {
-		if ok, err := b.Add(now, r.Key, r.Value, nil); !ok {
-			panic(fmt.Sprintf("BUG: %d records do not fit a batch: %v", len(records), err))
-		}
-	}
-	return b.Build()
-}
-
-func (s *Shard) appended(first wire.Offset, err error) {
-	sent := &s.queue[0]
-	if code := wire.CodeOf(err); code.Definite() && code.Retriable() && sent.retries < maxRetries {
-		sent.retries++
-		s.NewTimer(func() { s.sending = false }).Reset(retryPause)
-		return
-	}
-	if err == nil && first != s.committed {
-		err = fmt.Errorf("appended at offset %d, expected %d", first, s.committed)
-	}
-	if err != nil {
-		s.slot.Log.Warn("reloading a coordinator shard after a failed append", "kind", s.slot.Kind, "part", s.slot.partition, "err", err)
-		s.slot.unload(err)
-		return
-	}
-	s.committed += wire.Offset(len(sent.records))
-	s.queuedBytes -= sent.bytes
-	*sent = batch{}
-	s.queue, s.sending = s.queue[1:], false
-	for len(s.waiters) > 0 && s.waiters[0].end <= s.committed {
-		done := s.waiters[0].done
-		s.waiters[0] = waiter{}
-		s.waiters = s.waiters[1:]
-		done(nil)
-	}
+	return s.appends.bytes > maxQueuedBytes || len(s.waiters) > maxWaiters
 }
 
 // Read passes committed records at or after from to f, until f returns false or

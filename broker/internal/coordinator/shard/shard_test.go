@@ -1,6 +1,7 @@
 package shard_test
 
 import (
+	"math/bits"
 	"slices"
 	"testing"
 	"time"
@@ -85,6 +86,61 @@ func TestRefusedAppendIsNotOvertaken(t *testing.T) {
 	r.put("c")
 	r.Advance(time.Minute)
 	r.want("ab", wire.CodeOK, wire.CodeOK, wire.CodeCoordinatorUnavailable)
+}
+
+// newSlowRig has seen a commit take 40 ms, and holds the next ones.
+func newSlowRig(t *testing.T) *rig {
+	r := newRig(t)
+	r.Hold()
+	r.put("a")
+	r.Advance(40 * time.Millisecond)
+	r.Finish(nil)
+	r.want("a", wire.CodeOK)
+	return r
+}
+
+func TestBatchesOverlapOnASlowDisk(t *testing.T) {
+	r := newSlowRig(t)
+	var held []int
+	for _, key := range "bcdefghijk" {
+		r.put(string(key))
+		r.Advance(5 * time.Millisecond)
+		held = append(held, r.Held())
+	}
+	if want := []int{1, 2, 2, 3, 3, 4, 4, 4, 4, 4}; !slices.Equal(held, want) {
+		t.Fatalf("batches in flight, every 5 ms: %v, want %v", held, want)
+	}
+	r.Finish(nil)
+	r.want("abcdefghijk", wire.CodeOK)
+}
+
+// Whichever batches in flight are refused or lost, the log holds a prefix, and just that is confirmed.
+func TestLogIsAPrefixWithBatchesInFlight(t *testing.T) {
+	const keys = "bcde"
+	for refused := range 1 << len(keys) {
+		for ended := range len(keys) + 1 { // before the failover; the last number has none
+			r := newSlowRig(t)
+			for _, key := range keys {
+				r.put(string(key))
+				r.Advance(10 * time.Millisecond)
+			}
+			for i := range ended {
+				var err error
+				if refused&(1<<i) != 0 {
+					err = wire.CodeNotEnoughReplicas
+				}
+				r.Finish(err)
+			}
+			stored := min(ended, bits.TrailingZeros(uint(refused)))
+			if ended == len(keys) {
+				r.Release()
+				r.Advance(time.Second)
+				stored = len(keys)
+			}
+			r.Elect()
+			r.want("a"+keys[:stored], append(make([]wire.Code, stored), slices.Repeat([]wire.Code{wire.CodeCoordinatorUnavailable}, len(keys)-stored)...)...)
+		}
+	}
 }
 
 func TestDeposedLeaderCannotConfirm(t *testing.T) {

@@ -39,7 +39,7 @@ type slot struct {
 	closed     *atomic.Bool
 	wake       func()
 	seenTerm   atomic.Int32           // term() in the last turn
-	appending  atomic.Bool            // a batch is in flight, perhaps of a discarded machine
+	appending  atomic.Int32           // batches in flight, perhaps of a discarded machine
 	outage     atomic.Pointer[outage] // nil while serving or following
 
 	mu      sync.Mutex
@@ -158,7 +158,7 @@ func (s *slot) deliver(m message, leading bool) {
 // beginLoad waits until the whole log is committed, because an earlier leader
 // may have acknowledged records above this replica's high watermark.
 func (s *slot) beginLoad(term wire.Epoch) {
-	idle, now := !s.appending.Load(), s.Now().Mono
+	idle, now := s.appending.Load() == 0, s.Now().Mono
 	st := s.Topic.State(s.partition)
 	if o := s.outage.Load(); o.damaged() && !st.Damaged { // repaired or skipped
 		s.loadAfter = 0

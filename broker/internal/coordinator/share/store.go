@@ -7,6 +7,8 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/peer"
 )
@@ -22,21 +24,33 @@ const (
 	saveOverhead   = 128     // bytes for each of them
 )
 
-// A store loads and saves the states of a machine's streams at the group's coordinator. One save
-// is in flight at a time, so the changes that arrive meanwhile share the next save.
+// A store loads and saves the states of a machine's streams at the group's coordinator. The changes
+// between two saves share the second. Several saves may be in flight: each has whole states, and the
+// coordinator ignores one that arrives after its successor.
 type store struct {
 	*env
 	calls      *callTable
 	partitions *partitionSet
 	sessions   *sessionTable
 
-	saving    bool
+	overlap   task.Overlap
+	saves     []*save // in flight, oldest first
 	notBefore time.Duration
 	first     int // the stream at which the next save begins, if the last save was full
 
 	// From the coordinator's last response.
 	leaders int  // that a member may be fetching from
 	backlog bool // see peer.SaveSharesResponse
+}
+
+// A save is one request to store states.
+type save struct {
+	streams []*stream
+	req     peer.SaveSharesRequest // its states are parallel to streams
+	resp    peer.SaveSharesResponse
+	since   time.Duration
+	ended   bool
+	err     error
 }
 
 // failureOf returns the outcome of a request to the coordinator for its stream i. After
@@ -181,64 +195,82 @@ func (so *store) needsCheck(s *stream) bool {
 	return s.partition.sessions > 0 && so.now.Mono >= s.saves.checkAt
 }
 
-// ready reports whether a save may begin.
-func (so *store) ready() bool { return !so.saving && so.due(so.notBefore) }
+// ready reports whether a save may begin, now or at a time that needs no response.
+func (so *store) ready() bool {
+	_, ok := so.overlap.Next()
+	return ok && so.due(so.notBefore)
+}
 
-// needed reports whether a stream needs a save now.
+// needed reports whether a stream needs another save now. Only a waiting request justifies one beside others.
 func (so *store) needed() (needed bool) {
+	idle := len(so.saves) == 0
 	so.partitions.eachStream(func(s *stream) {
-		needed = needed || !s.saves.moving && (s.saves.awaited > s.saves.saved || s.unsaved() && so.due(s.saves.savedAt+lazySave) || so.needsCheck(s))
+		needed = needed || !s.saves.moving &&
+			(s.saves.awaited > s.saves.covered() || idle && (s.unsaved() && so.due(s.saves.savedAt+lazySave) || so.needsCheck(s)))
 	})
 	return needed
 }
 
 // maybeSave stores all changed streams once any of them needs it. The store must be ready.
 func (so *store) maybeSave() {
-	if !so.needed() {
+	if at, _ := so.overlap.Next(); !so.needed() || !so.due(at) {
 		return
 	}
 	var due []*stream
 	so.partitions.eachStream(func(s *stream) {
-		if !s.saves.moving && (s.unsaved() || so.needsCheck(s)) {
+		if !s.saves.moving && (s.unsent() || so.needsCheck(s)) {
 			due = append(due, s)
 		}
 	})
-	req := peer.SaveSharesRequest{Group: so.group}
-	var streams []*stream
-	for size := 0; len(streams) < len(due) && size < maxSaveBytes; {
-		s := due[(so.first+len(streams))%len(due)]
+	sv := &save{req: peer.SaveSharesRequest{Group: so.group}, since: so.now.Mono}
+	for size := 0; len(sv.streams) < len(due) && size < maxSaveBytes; {
+		s := due[(so.first+len(sv.streams))%len(due)]
 		st := peer.ShareState{ID: s.id, Token: s.saves.token}
-		if s.unsaved() {
+		if s.unsent() {
 			st = s.snapshot(so.now)
+			s.saves.inFlight = st.Sequence
 		}
-		streams, req.States = append(streams, s), append(req.States, st)
+		sv.streams, sv.req.States = append(sv.streams, s), append(sv.req.States, st)
 		size += len(st.Metadata) + saveOverhead
 	}
-	so.saving, so.first = true, (so.first+len(streams))%len(due)
-	resp := new(peer.SaveSharesResponse)
-	so.calls.toCoordinator(wire.GroupCoordinator, so.group, &req, resp, func(err error) {
-		so.saving = false
-		if err == nil {
-			so.leaders, so.backlog = int(resp.Leaders), resp.Backlog
-		}
-		for i, s := range streams {
-			err := failureOf(&resp.Results, i, err)
-			if err == nil {
-				s.partition.noteLeaving(resp.Results[i].Leaving, so.now.Mono)
-			}
-			so.finishSave(s, req.States[i], err)
+	so.saves, so.first = append(so.saves, sv), (so.first+len(sv.streams))%len(due)
+	so.overlap.Start(so.now.Mono)
+	so.calls.toCoordinator(wire.GroupCoordinator, so.group, &sv.req, &sv.resp, func(err error) {
+		// Outcomes count in the order of their saves, so that an old one cannot replace a newer one.
+		sv.ended, sv.err = true, err
+		for len(so.saves) > 0 && so.saves[0].ended {
+			oldest := so.saves[0]
+			so.saves = slices.Delete(so.saves, 0, 1)
+			so.finishSave(oldest)
 		}
 	})
+	if len(sv.streams) < len(due) {
+		so.wakeBy(so.now.Mono)
+	}
 }
 
-func (so *store) finishSave(s *stream, st peer.ShareState, err error) {
-	s.saves.trouble.note(err, so.now.Mono)
-	switch {
-	case err == nil:
-		s.saves.confirm(st, so.now.Mono)
-	case wire.CodeOf(err) == wire.CodeConflict:
-		so.partitions.reload(s)
-	default:
-		so.notBefore = so.now.Mono + retryPause
+func (so *store) finishSave(sv *save) {
+	so.overlap.End(so.now.Mono - sv.since)
+	if sv.err == nil {
+		so.leaders, so.backlog = int(sv.resp.Leaders), sv.resp.Backlog
+	}
+	for i, s := range sv.streams {
+		st, err := sv.req.States[i], failureOf(&sv.resp.Results, i, sv.err)
+		if mem.Mutant("share save confirms those behind it") {
+			st.Sequence = max(st.Sequence, s.saves.inFlight)
+		}
+		if s.saves.inFlight == st.Sequence {
+			s.saves.inFlight = 0
+		}
+		s.saves.trouble.note(err, so.now.Mono)
+		switch {
+		case err == nil:
+			s.partition.noteLeaving(sv.resp.Results[i].Leaving, so.now.Mono)
+			s.saves.confirm(st, so.now.Mono)
+		case wire.CodeOf(err) == wire.CodeConflict:
+			so.partitions.reload(s)
+		default:
+			so.notBefore = so.now.Mono + retryPause
+		}
 	}
 }

@@ -35,13 +35,15 @@ type saveState struct {
 	loadAfter time.Duration
 	moving    bool // a transaction of dead letters is storing the state
 
-	sent    uint64 // the last change that was sent to the coordinator
-	saved   uint64 // the last change that the coordinator has confirmed
-	awaited uint64 // the last change that a request waits for
+	sent     uint64 // the last change that was sent to the coordinator
+	inFlight uint64 // the last change in a save of the store that has not ended; 0: none
+	saved    uint64 // the last change that the coordinator has confirmed
+	awaited  uint64 // the last change that a request waits for
 
 	savedAt    time.Duration
 	savedStart wire.Offset   // the first unfinished offset in the stored state
-	savedTable string        // the state.TableOf that the coordinator has
+	sentTable  string        // the state.TableOf of the last snapshot
+	tableSince uint64        // the change from which all snapshots have had that table
 	trimmed    wire.Offset   // up to which a retry topic has been trimmed
 	checkAt    time.Duration // when to ask whether the token is still valid
 	trouble    trouble
@@ -56,6 +58,12 @@ func (s *stream) await() uint64 {
 // unsaved reports whether the queue has changes that the coordinator has not confirmed.
 func (s *stream) unsaved() bool { return s.q.Changes() > s.saves.saved }
 
+// unsent reports whether the queue has changes that no save has or is about to confirm.
+func (s *stream) unsent() bool { return s.q.Changes() > s.saves.covered() }
+
+// covered returns the last change that is stored, or in a save that is in flight.
+func (s *saveState) covered() uint64 { return max(s.saved, s.inFlight) }
+
 // settles reports whether a change is stored, or never will be.
 func (s *stream) settles(change uint64) bool { return s.saves.saved >= change || s.closed != nil }
 
@@ -65,9 +73,11 @@ func (s *stream) snapshot(now mem.Now) peer.ShareState {
 		s.q.Touch()
 	}
 	offset, metadata, table := s.q.Encode(now)
-	if state.TableOf(metadata) != s.saves.savedTable {
+	if name := state.TableOf(metadata); name != s.saves.sentTable {
+		s.saves.sentTable, s.saves.tableSince = name, s.q.Changes()
+	}
+	if s.saves.saved < s.saves.tableSince { // the coordinator may have an earlier table
 		metadata += table
-		s.saves.savedTable = "" // until the response, the coordinator may have either table
 	}
 	s.saves.sent = s.q.Changes()
 	return peer.ShareState{ID: s.id, Token: s.saves.token, Sequence: s.q.Changes(), Offset: offset, Metadata: metadata}
@@ -78,9 +88,5 @@ func (s *saveState) confirm(st peer.ShareState, now time.Duration) {
 	s.checkAt = now + checkInterval
 	if st.Sequence > s.saved {
 		s.saved, s.savedAt, s.savedStart = st.Sequence, now, st.Offset
-	}
-	if st.Sequence == s.sent {
-		head, _ := state.Split(st.Metadata)
-		s.savedTable = state.TableOf(head)
 	}
 }

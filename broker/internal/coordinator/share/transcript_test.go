@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -29,6 +30,7 @@ import (
 //	fence OFFSET                 let another leader load the state, and finish the records below OFFSET
 //	leaving [WORKER]             let the coordinator say that the worker, or else none, is leaving the partition
 //	stall, resume                hold back the coordinator's responses, and send them
+//	respond N                    send the Nth response that is held back
 //	advance DURATION
 //	stored                       print the coordinator's state
 //
@@ -40,7 +42,7 @@ func TestTranscripts(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			tr := &transcript{rig: newRig(t), holders: map[string]state.Holder{}}
+			tr := &transcript{rig: newRig(t), holders: map[string]state.Holder{}, names: map[string]bool{}}
 			script.Run(t, file, tr.exec)
 		})
 	}
@@ -50,6 +52,7 @@ type transcript struct {
 	*rig
 	records []string                // by offset
 	holders map[string]state.Holder // of each worker's last session
+	names   map[string]bool         // of the workers
 	lines   []string                // since the last command
 }
 
@@ -98,6 +101,10 @@ func (tr *transcript) exec(c *script.Command) string {
 		tr.stalled = true
 	case "resume":
 		tr.resume()
+	case "respond":
+		i := tr.number(c.Args[0]) - 1
+		tr.held[i]()
+		tr.held = slices.Delete(tr.held, i, i+1)
 	case "advance":
 		d, err := time.ParseDuration(c.Args[0])
 		tr.Must(err)
@@ -125,6 +132,7 @@ func (tr *transcript) request(c *script.Command, req *Request) {
 	req.Caller, req.Group, req.Member, req.Epoch = new(admission.Caller), "g", worker, tr.epochs[worker]
 	req.Java = worker == "java"
 	tr.epochs[worker]++
+	tr.names[worker] = true
 	tr.s.Serve(req, func(resp *Response, err error) {
 		if err != nil {
 			delete(tr.epochs, worker)
@@ -164,8 +172,8 @@ func (tr *transcript) printStored() {
 	st := state.Decode(tr.stored.Offset, tr.stored.Metadata)
 	parts := []string{fmt.Sprint("stored: next ", st.Next)}
 	workers := map[uint64]string{}
-	for name, h := range tr.holders {
-		workers[h.Member] = name
+	for name := range tr.names {
+		workers[queue.Hash([]byte(name))] = name
 	}
 	for _, run := range st.Runs {
 		what := "waiting"

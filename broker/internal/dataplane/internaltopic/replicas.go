@@ -135,19 +135,19 @@ func intact(batches []byte) bool {
 	return true
 }
 
-// Append writes b with acks=all if this broker leads in exactly that epoch.
-func (r *Replicas) Append(partition int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
+// AnyOffset is the condition of an append that has none.
+const AnyOffset wire.Offset = -1
+
+// Append writes b with acks=all if this broker leads in exactly that epoch. It fails with
+// CONFLICT unless b gets the offset at. Appends reach the log in the order of the calls.
+func (r *Replicas) Append(partition int32, epoch wire.Epoch, at wire.Offset, b wire.Batch, done func(error)) {
 	p, err := r.Set.Leader(wire.PartitionID{Topic: r.ID, Partition: partition})
 	if err != nil {
-		done(-1, err)
+		done(err)
 		return
 	}
 	now := r.Now().Mono
 	p.Submit([]repl.Write{{Batch: b, Acks: wire.AcksAll, Fenced: true, Epoch: epoch, Since: now, Deadline: now + appendTimeout,
-		Done: func(at storage.Appended, err error) {
-			if err != nil {
-				at.First = -1
-			}
-			done(at.First, err)
-		}}})
+		Rules: storage.Rules{Conditional: at != AnyOffset, Offset: at},
+		Done:  func(_ storage.Appended, err error) { done(err) }}})
 }

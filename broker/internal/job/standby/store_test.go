@@ -38,13 +38,13 @@ func newStoreRig(t *testing.T) *storeRig {
 	return r
 }
 
-func (r *storeRig) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
+func (r *storeRig) Append(p int32, epoch wire.Epoch, at wire.Offset, b wire.Batch, done func(error)) {
 	if r.allowed == 0 {
-		done(-1, wire.CodeNotLeader)
+		done(wire.CodeNotLeader)
 		return
 	}
 	r.allowed--
-	r.Host.Append(p, epoch, b, done)
+	r.Host.Append(p, epoch, at, b, done)
 }
 
 // reload returns the base that a successor finds.

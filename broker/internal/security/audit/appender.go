@@ -184,7 +184,7 @@ func (t *Trail) appendAfter(head wire.AuditRecord, image *coord.Image, epoch wir
 		return
 	}
 	t.appender.busy.Store(true)
-	t.Topic.Append(0, epoch, batch, func(_ wire.Offset, err error) {
+	t.Topic.Append(0, epoch, internaltopic.AnyOffset, batch, func(err error) {
 		if err == nil {
 			t.appender.appended.Add(int64(batch.Count()))
 		}

@@ -97,6 +97,17 @@ func (h *Host) Hold() { h.holding = true }
 // Release commits the held appends.
 func (h *Host) Release() { h.finishHeld(nil) }
 
+// Held returns how many appends are in flight.
+func (h *Host) Held() int { return len(h.held) }
+
+// Finish ends the oldest held append, which is committed unless err refuses it.
+func (h *Host) Finish(err error) {
+	finish := h.held[0]
+	h.held = h.held[1:]
+	finish(err)
+	h.Settle()
+}
+
 // Elect starts a new leader epoch, which reloads every machine. Held appends are lost.
 func (h *Host) Elect() {
 	h.epoch++
@@ -199,9 +210,12 @@ func (h *Host) ReadPart(p int32, offset wire.Offset, position int64, buf []byte)
 }
 
 // Append implements shard.Topic.
-func (h *Host) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Offset, error)) {
+func (h *Host) Append(p int32, epoch wire.Epoch, at wire.Offset, b wire.Batch, done func(error)) {
 	finish := func(err error) {
 		first := h.State(p).End
+		if err == nil && first != at {
+			err = wire.CodeConflict
+		}
 		if err == nil {
 			b.Stamp(first, epoch, h.now.Wall, false)
 			stored := bytes.Clone(b)
@@ -211,7 +225,7 @@ func (h *Host) Append(p int32, epoch wire.Epoch, b wire.Batch, done func(wire.Of
 				return nil
 			})
 		}
-		done(first, err)
+		done(err)
 	}
 	switch {
 	case epoch != h.epoch:

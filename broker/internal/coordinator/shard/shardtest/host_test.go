@@ -18,7 +18,7 @@ func TestAppend(t *testing.T) {
 		built, _ := b.Build()
 		got := error(wire.CodeBusy)
 		before(h)
-		h.Append(0, 0, built.B, func(_ wire.Offset, err error) { got = err })
+		h.Append(0, 0, 0, built.B, func(err error) { got = err })
 		if after(h); got != want || h.State(0).End != end {
 			t.Fatalf("outcome %v, log end %d", got, h.State(0).End)
 		}
