@@ -107,12 +107,17 @@ func (d *Decoder) Open(b Batch) error {
 	if err != nil {
 		return err
 	}
+	d.OpenSection(b, section)
+	return nil
+}
+
+// OpenSection is Open for a caller that has kept the result of Section.
+func (d *Decoder) OpenSection(b Batch, section []byte) {
 	d.r.Reset(section)
-	d.count = b.Count()
+	d.count, d.read = b.Count(), 0
 	d.base, d.lastDelta, d.delta = b.BaseOffset(), b.LastOffsetDelta(), -1
 	d.baseTime, d.appendTime, d.stamped = b.BaseTime(), b.AppendTime(), b.AppendTimeType()
 	d.partition, d.epoch = b.Partition(), b.LeaderEpoch()
-	return nil
 }
 
 // Next returns the next record, valid until the next call, or io.EOF once all

@@ -10,6 +10,7 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/internal/api/manageapi"
+	"github.com/teralog/teralog/internal/rules/topicchange"
 )
 
 func (f *flags) onlyFlag(parts *[]string) {
@@ -72,14 +73,21 @@ FILE may be - for standard input.
 		if !f.json() {
 			writePlan(out, notes, plan)
 		}
-		removals := changeOfPlan(plan).removals(ctx, c)
+		removals, releases := changeOfPlan(plan).removals(ctx, c), []topicchange.Consequence(nil)
+		for _, effect := range consequencesForGroups(ctx, c, plan) {
+			if effect.Removes {
+				removals = append(removals, effect)
+			} else {
+				releases = append(releases, effect)
+			}
+		}
 		for _, r := range removals {
 			fmt.Fprintln(notes, "warning:", printable(r.Text))
 		}
 		deletes := slices.ContainsFunc(plan.Changes, func(c client.FileChange) bool { return c.Action == "delete" })
 		stops := *dry || !*yes && (deletes || len(removals) > 0) // below, so there is nothing to ask
 		a := &announcer{in: in, notes: notes, yes: *yes}
-		if err := a.announce(ctx, releasesOfPlan(ctx, c, plan), stops, nil); err != nil {
+		if err := a.announce(ctx, releases, stops, nil); err != nil {
 			return err
 		}
 		n := len(plan.Changes)

@@ -24,7 +24,7 @@ func (g *groupFlags) checkForQueue() error {
 		instead("share.backoff.ms and share.delivery.count.limit", "retries"),
 		instead("share.order", "retry-mode"),
 		instead("share.record.lock.duration.ms", "session-timeout"),
-		g.f.forbid(refusal+", whose other records would count as done", "key", "header", "filter"),
+		g.f.forbid(refusal+", whose other records would count as done; set its share.filter", "key", "header", "filter"),
 		g.f.forbid(refusal, "temporary", "instance", "strategy", "reset", "rack", "clock", "skip-corrupt"))
 }
 

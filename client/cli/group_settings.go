@@ -20,7 +20,9 @@ Changes the settings of a queue, which Kafka calls a share group, or of a group 
 Kafka's consumer protocol. The group need not exist yet.
 ` + "`teralog group settings GROUP`" + ` lists the settings. If a change of share.order releases
 records that wait for their key, the command says so, and asks at a terminal.
+A share.filter that can skip records of the queue's backlog needs --yes in a script.
 
+  teralog group alter mailer -c share.filter=header.eventType=paid,refunded
   teralog group alter jobs -c share.order=key -c share.backoff.ms=1000,30000
   teralog group alter jobs --unset share.backoff.ms
 `
@@ -59,17 +61,21 @@ func groupAlter(ctx context.Context, args []string, in io.Reader, out, notes io.
 }
 
 func consequencesForGroup(ctx context.Context, c *client.Client, name string, set []wire.Setting, unset []string) []topicchange.Consequence {
-	return groupchange.Consequences(set, unset, func() (manageapi.Details, error) {
-		details, err := c.Operator().GroupDetails(ctx, name)
-		if err != nil {
-			return manageapi.Details{}, err
-		}
-		return shareDetails(details), nil
-	})
+	return groupchange.Change{
+		Set: set, Unset: unset,
+		Details: func() (manageapi.Details, error) {
+			details, err := c.Operator().GroupDetails(ctx, name)
+			if err != nil {
+				return manageapi.Details{}, err
+			}
+			return shareDetails(details), nil
+		},
+		Describe: func() (*wire.GroupDescription, error) { return c.DescribeGroup(ctx, name) },
+	}.Consequences()
 }
 
-// releasesOfPlan says which records the changes of groups' settings in a plan release.
-func releasesOfPlan(ctx context.Context, c *client.Client, plan *client.FilePlan) (all []topicchange.Consequence) {
+// consequencesForGroups says which records the changes of groups' settings in a plan release or skip.
+func consequencesForGroups(ctx context.Context, c *client.Client, plan *client.FilePlan) (all []topicchange.Consequence) {
 	for _, change := range plan.Changes {
 		key, value, found := wiretext.ParseSettingChange(change.Detail)
 		if change.Kind != "group" || !found {

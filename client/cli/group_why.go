@@ -68,6 +68,9 @@ func addShareFacts(ctx context.Context, c *client.Client, notes io.Writer, facts
 // shareDetails returns the state of a queue in the form that the shared rules take.
 func shareDetails(details *client.GroupDetails) manageapi.Details {
 	all := manageapi.Details{ReadCommitted: details.ReadCommitted}
+	for _, s := range details.Settings {
+		all.Settings = append(all.Settings, manageapi.GroupSetting(s))
+	}
 	for _, s := range details.Shares {
 		all.Shares = append(all.Shares, manageapi.SharePartition(s))
 	}

@@ -39,6 +39,26 @@ func TestStateOfOneAmongManyWaitingKeys(t *testing.T) {
 	}
 }
 
+func TestTimelineNamesTheFilter(t *testing.T) {
+	testenv.Medium(t)
+	u, ctx := newAPIUser(t, 1), t.Context()
+	u.ok(u.admin.CreateTopic(ctx, client.TopicSpec{Name: "t", Partitions: 1}))
+	u.ok(nil, u.admin.Operator().AlterGroup(ctx, "q", client.GroupChange{Set: []wire.Setting{{Key: "share.filter", Value: "key=wanted"}}}))
+	write := func() {
+		u.write(client.Record{Topic: "t", Key: []byte("other")})
+		u.write(client.Record{Topic: "t", Key: []byte("wanted")})
+		u.ok(nil, u.producer.Flush(ctx))
+	}
+	write()
+	o := client.HandlerOptions{Group: "q", Topics: []string{"t"}, Range: client.Range{To: client.End()}}
+	u.ok(nil, u.admin.Handle(ctx, o, func(context.Context, client.Delivery) error { return nil }))
+	write()
+	for offset, want := range []string{"filtered", "accepted", "filtered", "not_yet"} {
+		u.nodes[0].awaitText(fmt.Sprintf("/api/lookup/states?topic=t&group=q&record=0.%d.0.0.-1.-1.-1.-", offset), `"state":"`+want+`"`)
+	}
+	u.nodes[0].awaitText("/metrics", `teralog_share_group_filtered_total{group="q"} 1`)
+}
+
 func TestDiscardedLettersAreNotPassed(t *testing.T) {
 	testenv.Medium(t)
 	u, ctx := newAPIUser(t, 1), t.Context()

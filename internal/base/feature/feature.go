@@ -39,6 +39,9 @@ const (
 	// By default a new queue starts at the oldest record, and every queue delivers only committed ones.
 	SafeQueueDefaults = 7
 
+	// A queue can have a filter. An older leader would deliver every record.
+	QueueFilters = 7
+
 	// Single records can be erased. An older broker would keep them, and might send them to the others again.
 	Erasures = 7
 )

@@ -10,16 +10,62 @@ import (
 
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/rules/topicchange"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
 const (
-	orderSetting = "share.order"
-	namedLetters = 3
+	orderSetting  = "share.order"
+	filterSetting = "share.filter"
+	namedLetters  = 3
 )
 
-// Consequences says which records a change releases. It calls describe only for a change that can release any.
-func Consequences(set []wire.Setting, unset []string, describe func() (manageapi.Details, error)) (all []topicchange.Consequence) {
+// A Change is a valid change of one group. Its functions are called only if the change needs them.
+type Change struct {
+	Set      []wire.Setting
+	Unset    []string
+	Details  func() (manageapi.Details, error)
+	Describe func() (*wire.GroupDescription, error)
+}
+
+// Consequences says which records a change releases or skips.
+func (c Change) Consequences() []topicchange.Consequence {
+	return append(releases(c.Set, c.Unset, c.Details), c.skips()...)
+}
+
+// skips warns of a filter that can rule out unfinished records which the current one passes.
+func (c Change) skips() []topicchange.Consequence {
+	i := slices.IndexFunc(c.Set, func(s wire.Setting) bool { return s.Key == filterSetting })
+	if i < 0 {
+		return nil
+	}
+	next, _ := recordfilter.ParseQueueFilter(strings.TrimSpace(c.Set[i].Value)) // the brokers refuse an invalid one
+	var current *recordfilter.QueueFilter
+	details, _ := c.Details() // without them, any filter counts as narrower
+	for _, s := range details.Settings {
+		if s.Name == filterSetting {
+			current, _ = recordfilter.ParseQueueFilter(s.Value)
+		}
+	}
+	if next.Includes(current) {
+		return nil
+	}
+	backlog := "a backlog that could not be counted"
+	if d, err := c.Describe(); errors.Is(err, wire.CodeUnknownGroup) {
+		return nil
+	} else if err == nil {
+		lag, complete := d.Lag()
+		if complete && lag.Records == 0 {
+			return nil
+		} else if complete {
+			backlog = "a backlog of " + counted(lag.Records, "record")
+		}
+	}
+	text := fmt.Sprintf("The queue has %s. Those that do not match the filter are finished without being delivered.", backlog)
+	return []topicchange.Consequence{{Text: text, Grave: true, Removes: true}}
+}
+
+func releases(set []wire.Setting, unset []string, describe func() (manageapi.Details, error)) (all []topicchange.Consequence) {
 	order := newOrder(set, unset)
 	if order == "" || order == "strict" {
 		return nil

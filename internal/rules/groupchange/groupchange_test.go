@@ -19,7 +19,7 @@ func TestConsequences(t *testing.T) {
 		if key, value, ok := strings.Cut(change, "="); ok {
 			set, unset = []wire.Setting{{Key: key, Value: value}}, nil
 		}
-		got := Consequences(set, unset, func() (manageapi.Details, error) { return d, err })
+		got := Change{Set: set, Unset: unset, Details: func() (manageapi.Details, error) { return d, err }}.Consequences()
 		ok := len(got) == len(want)
 		for i := 0; ok && i < len(got); i++ {
 			ok = got[i].Grave && strings.Contains(got[i].Text, want[i])

@@ -45,16 +45,23 @@ func Parse(kind Kind, s string) (Condition, error) {
 	c, text := Condition{test: contains}, s
 	if i := strings.IndexAny(s, "=~"); i >= 0 {
 		if text = s[i+1:]; s[i] == '=' {
-			c.test, c.matchesNull = equals, text == ""
+			c.test = equals
 		}
-		var err error
 		if i > 0 {
-			c.field, err = ParseField(kind, s[:i])
+			var err error
+			if c.field, err = ParseField(kind, s[:i]); err != nil {
+				return c, err
+			}
 		}
-		if err == nil && c.field.part == keyBytes {
-			text, err = units.ParseHex(text)
-		}
-		if err != nil {
+	}
+	return c.against(text)
+}
+
+// against is with for a text that a user has written.
+func (c Condition) against(text string) (_ Condition, err error) {
+	c.matchesNull = c.test == equals && text == ""
+	if c.field.part == keyBytes {
+		if text, err = units.ParseHex(text); err != nil {
 			return c, err
 		}
 	}
@@ -202,7 +209,7 @@ func (c *Condition) accepts(v Value) bool {
 	}
 	switch text := c.texts[0]; c.test {
 	case contains:
-		return bytes.Contains(v.Text, text)
+		return slices.ContainsFunc(c.texts, func(text []byte) bool { return bytes.Contains(v.Text, text) })
 	case hasPrefix:
 		return bytes.HasPrefix(v.Text, text)
 	case hasSuffix:

@@ -161,6 +161,7 @@ func TestShareMutants(t *testing.T) {
 		{"share lock dropped at load", "has two holders"},
 		{"share key order ignored at load", "is out of order"},
 		{"parked record skipped", "has lost"},
+		{"filter ignored for a parked key", "its filter rules out"},
 		{"dead letter committed without its state", "has the dead letters"},
 		{"share back-off dropped at load", "cut short"},
 		{"key does not wait behind its dead letter", "overtook a dead letter"},

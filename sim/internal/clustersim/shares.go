@@ -53,6 +53,7 @@ type shares struct {
 type shareRules struct {
 	byKey, strict bool
 	readCommitted bool
+	filtered      bool // it does not get the unwanted jobs
 	lock          time.Duration
 	backoff       [2]time.Duration // after the first release, and after the others
 	limit         int16            // of deliveries; 0: none
@@ -81,6 +82,7 @@ type sentJob struct {
 	poison      bool   // members release it until the faults end, or with strict order until it is cured
 	rejected    bool   // by the strict group, likewise
 	flood       bool   // the other groups accept it
+	unwanted    bool   // its header does not match the groups' filter
 	routing     int32  // the number of partitions that its producer knew
 	acked       bool
 	redriven    bool // it was written to a retry topic
@@ -158,7 +160,7 @@ func (g *shareGroup) settings() [][2]string {
 	if g.readCommitted {
 		isolation = "read_committed"
 	}
-	return [][2]string{
+	settings := [][2]string{
 		{"share.auto.offset.reset", "earliest"},
 		{"share.backoff.ms", fmt.Sprint(g.backoff[0].Milliseconds(), ",", g.backoff[1].Milliseconds())},
 		{"share.delivery.count.limit", fmt.Sprint(g.limit)},
@@ -169,6 +171,10 @@ func (g *shareGroup) settings() [][2]string {
 		{"share.record.lock.duration.ms", fmt.Sprint(g.lock.Milliseconds())},
 		{"share.session.timeout.ms", "3000"},
 	}
+	if g.filtered {
+		settings = append(settings, [2]string{"share.filter", "header.kind=0,1,2"})
+	}
+	return settings
 }
 
 func (w *shares) partition(n int32) wire.PartitionID {
@@ -200,6 +206,7 @@ func (w *shares) start() {
 func (w *shares) configure(groups []*shareGroup, done func()) {
 	configured := afterAll(len(groups), func(bool) { w.awaitSettings(groups, done) })
 	for _, g := range groups {
+		g.filtered = !w.copied && w.c.image.Level() >= feature.QueueFilters && w.c.OneIn("plan share filters", 2)
 		settings := g.settings()
 		if !w.copied && w.c.image.Level() >= feature.SafeQueueDefaults { // a standby may have an older level
 			settings = slices.DeleteFunc(settings, func(s [2]string) bool { return s[1] == "earliest" || s[1] == "read_committed" })

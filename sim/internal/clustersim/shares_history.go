@@ -66,6 +66,8 @@ func (w *shares) noteDelivery(g *shareGroup, d *delivery) {
 		w.c.Violate("%s got %q, which no one has written", g.name, d.value)
 	case j.uncommitted && g.readCommitted:
 		w.c.Violate("%s got %s, whose transaction is open or aborted", g.name, d.value)
+	case j.unwanted && g.filtered:
+		w.c.Violate("%s got %s, which its filter rules out", g.name, d.value)
 	case d.count < 1 || g.limit > 0 && d.count > g.limit:
 		w.c.Violate("%s got %s in %v, and its limit is %d", g.name, d.value, d, g.limit)
 	}
@@ -107,6 +109,10 @@ func (w *shares) readOutcome(g *shareGroup) (o *shareOutcome, stable bool) {
 	for n := range w.partitions() {
 		if !c.logs.eachStable(w.partition(n), g.readCommitted, func(b wire.Batch, r *wire.Record) {
 			j := job{n, r.Offset, string(r.Key), string(r.Value)}
+			if g.filtered && w.sent[j.value].unwanted {
+				c.Count("share record filtered")
+				return
+			}
 			o.jobs = append(o.jobs, j)
 			if w.lossy(n) && !w.sent[j.value].acked && b.LeaderEpoch() < c.image.Partition(w.partition(n)).LossEpoch {
 				o.revived[j.value] = true

@@ -62,8 +62,13 @@ func (w *shares) writeBatch(id wire.PartitionID, p wire.TxnProducer, jobs []*sen
 	var records []wire.Record
 	for _, j := range jobs {
 		value := fmt.Sprint("job-", len(w.sent))
-		w.sent[value] = j
-		records = append(records, wire.Record{Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(value)})
+		kind := c.Rand("share filters").IntN(4)
+		if j.flood { // it must exceed the window
+			kind = 0
+		}
+		w.sent[value], j.unwanted = j, kind == 3
+		headers := []wire.Header{{Key: []byte("kind"), Value: fmt.Append(nil, kind)}}
+		records = append(records, wire.Record{Time: c.Now.Wall, Key: keyBytes(j.key), Value: []byte(value), Headers: headers})
 	}
 	w.produce(id, p, jobs[0].routing, records, func(_ wire.Offset, ok bool) {
 		for _, j := range jobs {

@@ -36,7 +36,7 @@ type Settings struct {
 	Session, Interval time.Duration     // of members that use the consumer protocol; 0: not set
 	share             map[string]string // replaced, never changed
 	version           int64             // of the stored item
-	old               bool              // the cluster is below feature.SafeQueueDefaults
+	level             coord.Level       // of the cluster
 }
 
 // SettingsOf returns what is stored for a group, with the defaults of the image's feature level.
@@ -45,7 +45,7 @@ func SettingsOf(image *coord.Image, group string) Settings {
 	if item, ok := image.Get(SettingsTable, group); ok {
 		s = DecodeSettings(item)
 	}
-	s.old = image.Level() < feature.SafeQueueDefaults
+	s.level = image.Level()
 	return s
 }
 
@@ -53,7 +53,7 @@ func SettingsOf(image *coord.Image, group string) Settings {
 // the names and values of share settings.
 func DecodeSettings(item coord.Item) Settings {
 	r := wire.NewReader(item.Value)
-	s := Settings{Session: millis(r.U32()), Interval: millis(r.U32()), version: item.Version}
+	s := Settings{Session: millis(r.U32()), Interval: millis(r.U32()), version: item.Version, level: coord.MaxLevel}
 	for r.Left() > 0 && r.Err() == nil {
 		if s.share == nil {
 			s.share = map[string]string{}
@@ -233,6 +233,9 @@ func (s Settings) Store(group string) (coord.Op, error) {
 	}
 	if e := s.Share(); e.Strict && !e.DeadLetters {
 		return coord.Op{}, wire.Errorf(wire.CodeInvalidSetting, "share.order=strict needs share.dead.letters=true, since a key waits behind its dead letter")
+	}
+	if s.Share().Filter != nil && s.level < feature.QueueFilters {
+		return coord.Op{}, wire.Errorf(wire.CodeUnsupported, "feature level %d is required for %s; run `teralog cluster upgrade`", feature.QueueFilters, filterSetting)
 	}
 	op := coord.Op{Table: SettingsTable, Key: group, Expect: s.version, Delete: s.Session == 0 && s.Interval == 0 && len(s.share) == 0}
 	if op.Delete {

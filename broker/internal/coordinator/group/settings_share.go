@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/internal/rules/kafkaconfig"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 )
 
 // ShareSettings are the settings in force for a share group.
@@ -25,6 +27,7 @@ type ShareSettings struct {
 	Strict            bool // with ByKey: a key also waits behind its dead letter
 	DeadLetters       bool
 	Backoff           []time.Duration // after the first release, the second and so on; the last repeats
+	Filter            *recordfilter.QueueFilter
 
 	// A group without an offset starts at the earliest record, or else at the first that is
 	// no older than ResetAge. With 0 that is the log end.
@@ -40,6 +43,7 @@ const (
 	isolationSetting     = "share.isolation.level"
 	orderSetting         = "share.order"
 	backoffSetting       = "share.backoff.ms"
+	filterSetting        = "share.filter"
 	deliveriesSetting    = "share.delivery.count.limit"
 
 	maxBackoff      = 24 * time.Hour
@@ -68,6 +72,10 @@ var shareSettings = []shareSetting{
 	}},
 	{deliveriesSetting, "5", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseNumber(&s.MaxDeliveries, v, 0, math.MaxInt16)
+	}},
+	{filterSetting, recordfilter.NoQueueFilter, kafkaconfig.String, func(s *ShareSettings, v string) (err error) {
+		s.Filter, err = recordfilter.ParseQueueFilter(v)
+		return err
 	}},
 	{shareIntervalSetting, "5000", kafkaconfig.Int, func(s *ShareSettings, v string) error {
 		return parseMillis(&s.Interval, v, minHeartbeatInterval, maxSessionTimeout)
@@ -109,7 +117,7 @@ func (s Settings) defaultOf(row shareSetting) string {
 	if value, differs := strictDefaults[row.name]; differs && s.Strict() {
 		return value
 	}
-	if value, differs := oldDefaults[row.name]; differs && s.old && !s.Strict() {
+	if value, differs := oldDefaults[row.name]; differs && s.level < feature.SafeQueueDefaults && !s.Strict() {
 		return value
 	}
 	return row.byDefault

@@ -71,6 +71,7 @@ func (t *stats) count(s *stream, group *groupCounter) {
 		g.released.Add(c.Released)
 		g.rejected.Add(c.Rejected)
 		g.expired.Add(c.TimedOut)
+		g.filtered.Add(c.Filtered)
 		if !s.isRedriven() {
 			t.skipped.Add(c.Skipped)
 		}

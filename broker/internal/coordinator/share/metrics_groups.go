@@ -19,8 +19,8 @@ const (
 
 // groupCounts are the totals of one group on this broker.
 type groupCounts struct {
-	delivered, redelivered, letters       atomic.Int64
-	accepted, released, rejected, expired atomic.Int64
+	delivered, redelivered, letters, filtered atomic.Int64
+	accepted, released, rejected, expired     atomic.Int64
 
 	// Guarded by countedGroups.mu.
 	machines  int
@@ -112,5 +112,9 @@ func (g *countedGroups) writeMetrics(w *metrics.Writer, now time.Duration) {
 	w.Family("teralog_share_group_dead_letters_total", metrics.Counter, "Dead letters written for the share group.", "group")
 	for _, name := range names {
 		w.Sample(float64(groups[name].letters.Load()), name)
+	}
+	w.Family("teralog_share_group_filtered_total", metrics.Counter, "Records that share.filter has finished without a delivery.", "group")
+	for _, name := range names {
+		w.Sample(float64(groups[name].filtered.Load()), name)
 	}
 }

@@ -1,10 +1,12 @@
 package share
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/dataplane"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/wire"
 )
@@ -41,12 +43,22 @@ type readState struct {
 	trouble trouble
 }
 
-// A reading is one read of a stream's log.
-type reading struct {
-	purpose       queue.Purpose
-	from          wire.Offset
+// A selection says which records of a log a stream gets. A read under an earlier one is void.
+type selection struct {
 	readCommitted bool
 	redriven      bool
+	filter        *recordfilter.QueueFilter
+}
+
+func (e *env) selectionOf(s *stream) selection {
+	return selection{e.settings.ReadCommitted || s.isRedriven(), s.isRedriven(), e.rulesFor(s).Filter}
+}
+
+// A reading is one read of a stream's log.
+type reading struct {
+	purpose queue.Purpose
+	from    wire.Offset
+	selection
 
 	// These are valid after a success.
 	code       wire.Code
@@ -57,11 +69,18 @@ type reading struct {
 // readAhead caches the next batches of a source just before a fetch takes so many records, if
 // the log has them in memory. A background read would only serve the fetch after this one.
 func (rd *reader) readAhead(s *stream, records int) {
+	// With a filter, a single read could leave just a few records to share the hand-out's save.
+	for rd.readOnce(s, records) && rd.rules.Filter != nil && rd.decoded+readBytes <= maxReadAhead {
+	}
+}
+
+// readOnce reports whether it has added to the cache, and the log may have more.
+func (rd *reader) readOnce(s *stream, records int) bool {
 	from, missing := s.q.FirstMissing(records)
 	if s.reads.busy || !missing {
-		return
+		return false
 	}
-	r := reading{from: from, readCommitted: rd.settings.ReadCommitted}
+	r := reading{from: from, selection: rd.selectionOf(s)}
 	s.reads.warm = rd.decoded < maxReadAhead && rd.Data.ReadCached(rd.position(s.id, from), r.readCommitted, func(result *wire.FetchResult) bool {
 		for b, err := range wire.Batches(result.Data) {
 			if err != nil {
@@ -71,10 +90,12 @@ func (rd *reader) readAhead(s *stream, records int) {
 		}
 		return rd.decoded <= maxReadAhead && r.decode(result) == nil
 	})
-	if s.reads.warm && len(r.batches) > 0 {
-		s.reads.trouble.note(nil, rd.now.Mono)
-		rd.cache(s, &r)
+	if !s.reads.warm || len(r.batches) == 0 {
+		return false
 	}
+	s.reads.trouble.note(nil, rd.now.Mono)
+	rd.cache(s, &r)
+	return r.batches[len(r.batches)-1].Next < r.end
 }
 
 // prefetch has another goroutine copy and decode the next batches of a stream whose fetches take many records.
@@ -90,12 +111,12 @@ func (rd *reader) prefetch(s *stream) {
 	if !due || err != nil || v.Bound()-from < minPrefetch || rd.readBudget.Used() >= maxReads/2 || !rd.readBudget.TryTake(1) {
 		return
 	}
-	r, at := &reading{from: from, readCommitted: rd.settings.ReadCommitted}, rd.position(s.id, from)
+	r, at := &reading{from: from, selection: rd.selectionOf(s)}, rd.position(s.id, from)
 	s.reads.busy = true
 	_, finish := rd.calls.begin(s.id, func(err error) {
 		rd.readBudget.Give(1)
 		s.reads.busy, s.partition.dry = false, false
-		s.reads.warm = err == nil && s.closed == nil && r.readCommitted == rd.settings.ReadCommitted && len(r.batches) > 0
+		s.reads.warm = err == nil && s.closed == nil && r.selection == rd.selectionOf(s) && len(r.batches) > 0
 		if s.reads.warm {
 			rd.cache(s, r)
 		}
@@ -168,7 +189,7 @@ func (rd *reader) read(s *stream) bool {
 	if !ok {
 		return false
 	}
-	r := &reading{purpose: purpose, from: from, readCommitted: rd.settings.ReadCommitted || s.isRedriven(), redriven: s.isRedriven()}
+	r := &reading{purpose: purpose, from: from, selection: rd.selectionOf(s)}
 	s.reads.busy = true
 	rd.calls.fetch(s.id, r, nil, func(err error) { rd.finishRead(s, r, err) })
 	return true
@@ -188,7 +209,7 @@ func (r *reading) decode(result *wire.FetchResult) (err error) {
 		return r.code
 	}
 	r.batches, err = queue.Decode(r.from, result.Data, result.Aborted, r.redriven)
-	return err
+	return cmp.Or(err, queue.Filter(r.batches, r.filter))
 }
 
 // awaitRecords reports whether the scan has reached the end of the local log, and then waits for more.
@@ -236,7 +257,7 @@ func (rd *reader) finishRead(s *stream, r *reading, err error) {
 	switch {
 	case err != nil:
 		pause = s.reads.trouble.pause(rd.now.Mono)
-	case r.readCommitted != (rd.settings.ReadCommitted || s.isRedriven()):
+	case r.selection != rd.selectionOf(s):
 		return
 	case r.from < r.start:
 		s.q.DropBelow(r.start)

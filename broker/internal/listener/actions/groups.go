@@ -47,9 +47,14 @@ func planAlterGroup(r *request) (*plan, error) {
 	for from, to := range after.Diff(before) {
 		changes = append(changes, change{to.Name, from.Value, to.Value})
 	}
+	planned := groupchange.Change{
+		Set: set, Unset: body.Unset,
+		Details:  func() (manageapi.Details, error) { return groupDetails(r, body.Group) },
+		Describe: func() (*wire.GroupDescription, error) { return r.client.DescribeGroup(r.ctx, body.Group) },
+	}
 	return &plan{
 		summary:  fmt.Sprintf("Make %s to the group %q.", counted(len(changes), "change"), body.Group),
-		warnings: textsOf(groupchange.Consequences(set, body.Unset, func() (manageapi.Details, error) { return groupDetails(r, body.Group) })),
+		warnings: textsOf(planned.Consequences()),
 		result:   result{"group": body.Group, "changes": changes}, apply: func() error { return alter(false) },
 	}, nil
 }
@@ -59,6 +64,9 @@ func groupDetails(r *request, name string) (all manageapi.Details, _ error) {
 	d, err := r.client.Operator().GroupDetails(r.ctx, name)
 	if err != nil {
 		return all, err
+	}
+	for _, s := range d.Settings {
+		all.Settings = append(all.Settings, manageapi.GroupSetting(s))
 	}
 	for _, p := range d.Shares {
 		all.Shares = append(all.Shares, manageapi.SharePartition(p))

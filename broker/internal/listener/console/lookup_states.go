@@ -10,6 +10,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/coordinator/group"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/rules/handlertopic"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -32,7 +33,11 @@ func (b *Broker) listStates(q *Query) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := groupHistory{topic: t.Name, hidesFailures: !group.SettingsOf(b.Image(), name).Share().DeadLetters}
+	settings := group.SettingsOf(b.Image(), name).Share()
+	h := groupHistory{topic: t.Name, hidesFailures: !settings.DeadLetters}
+	if settings.Filter != nil {
+		b.markFiltered(q, settings.Filter, records)
+	}
 	letters, retries := b.Image().Topic(wire.DeadLetterTopic(name)), b.Image().Topic(wire.RetryTopic(name, t.Name))
 	if retries != nil && !q.mayRead(retries.Name) {
 		h.hidesFailures, retries = true, nil
@@ -66,6 +71,27 @@ func (b *Broker) listStates(q *Query) (any, error) {
 		}
 	}
 	return page, nil
+}
+
+// markFiltered reads the records as the caller, since a timeline has only the beginnings of long keys and headers.
+// One that cannot be read stays unmarked.
+func (b *Broker) markFiltered(q *Query, filter *recordfilter.QueueFilter, records []foundRecord) {
+	_ = b.withTopic(q, func(t *coord.Topic) error {
+		var fields recordfilter.Reader
+		for i := range records {
+			found := &records[i]
+			r, err := q.ops.OpenReader(t, int64(found.partition))
+			if err != nil || q.Context().Err() != nil {
+				continue
+			}
+			_ = visitRecord(r, found.offset, func(rec *wire.Record) error {
+				fields.Reset(&recordfilter.Record{Record: *rec})
+				found.filtered = !filter.Passes(&fields)
+				return nil
+			})
+		}
+		return nil
+	})
 }
 
 // parseFoundRecords reads what lookup.js writes.

@@ -21,9 +21,13 @@ const (
 	stateRedriven       = "redriven"
 	stateDiscarded      = "discarded"
 	stateMaybeDiscarded = "passed_or_discarded"
+	stateFiltered       = "filtered" // it does not match the queue's current filter
 	stateAccepted       = "accepted"
 	statePassed         = "passed" // the group is beyond it, and no more is known
 )
+
+// filterable are the states that do not show that a record has been delivered.
+var filterable = []string{stateNotYet, stateBehindRecord, stateBehindLetter, statePassed, stateAccepted}
 
 // A recordState is what a group has made of a record.
 type recordState struct {
@@ -46,6 +50,7 @@ type foundRecord struct {
 
 	delayed  bool // the group has a delayed retry of it
 	aborted  bool
+	filtered bool // the queue's filter rules it out
 	doubtful bool // the outcome of its transaction is unknown, or a search was incomplete
 }
 
@@ -151,6 +156,9 @@ func (h *groupHistory) stateOf(r foundRecord, now int64) recordState {
 		s.State = stateRetrying
 	case s.State == statePassed:
 		s.State = h.outcome(r)
+	}
+	if r.filtered && s.Deliveries == 0 && slices.Contains(filterable, s.State) {
+		return recordState{State: stateFiltered}
 	}
 	return s
 }

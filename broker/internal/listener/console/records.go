@@ -228,13 +228,7 @@ func (b *Broker) download(w http.ResponseWriter, q *Query) error {
 // field returns a copy of one part of the record at an offset of a topic, and the record's handlertopic.Origin.
 // With original, that of a dead letter is the part as its handler saw it.
 func field(r *ops.Reader, topic string, at wire.Offset, part string, header int, original bool) (body []byte, origin string, _ error) {
-	if at < r.Start || at >= r.End {
-		return nil, "", outOfRange(r, at)
-	}
-	pick := func(_ wire.Batch, rec *wire.Record) error {
-		if rec.Offset != at {
-			return nil
-		}
+	pick := func(rec *wire.Record) error {
 		origin = handlertopic.Origin(topic, rec.Headers)
 		if e, sealed := handlertopic.Open(*rec); sealed && original {
 			rec = &e.Record
@@ -249,12 +243,27 @@ func field(r *ops.Reader, topic string, at wire.Offset, part string, header int,
 		default:
 			return wire.Errorf(wire.CodeOutOfRange, "the record has %d headers, counted from 0; there is no %d", len(rec.Headers), header)
 		}
-		return errEnough
+		return nil
+	}
+	err := visitRecord(r, at, pick)
+	return body, origin, err
+}
+
+// visitRecord passes the record at an offset to visit.
+func visitRecord(r *ops.Reader, at wire.Offset, visit func(*wire.Record) error) error {
+	if at < r.Start || at >= r.End {
+		return outOfRange(r, at)
+	}
+	pick := func(_ wire.Batch, rec *wire.Record) error {
+		if rec.Offset != at {
+			return nil
+		}
+		return cmp.Or(visit(rec), errEnough)
 	}
 	if _, _, err := r.Batches(at, 1, func(b []byte) error { return eachRecord(b, pick) }); err != errEnough {
-		return nil, "", cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
+		return cmp.Or(err, wire.Errorf(wire.CodeOutOfRange, "there is no record at offset %d", at))
 	}
-	return body, origin, nil
+	return nil
 }
 
 // eachRecord visits the records of uncompressed batches, except transaction markers.

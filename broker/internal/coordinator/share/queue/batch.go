@@ -24,6 +24,9 @@ type Batch struct {
 	Records     []Ref
 	Originals   []wire.Offset // in a retry topic: the offset that each record had in its source
 	Era         state.Era     // of its records; the reader sets it
+
+	excluded   []bool // parallel to Records, or nil; see Filter
+	exclusions int
 }
 
 // A Ref locates a record.
@@ -35,7 +38,7 @@ type Ref struct {
 
 func (b *Batch) size() int {
 	const overhead, refBytes = 160, 24
-	n := overhead + len(b.Stored) + refBytes*len(b.Records)
+	n := overhead + len(b.Stored) + refBytes*len(b.Records) + len(b.excluded)
 	if b.Stored != nil && b.Stored.Codec() != wire.None {
 		n += len(b.Section)
 	}

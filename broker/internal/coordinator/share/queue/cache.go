@@ -79,13 +79,23 @@ func (c *Cache) end(offset wire.Offset) wire.Offset {
 	return offset
 }
 
+// ahead returns end, and about how many records up to there the filter passes.
+func (c *Cache) ahead(offset wire.Offset) (end wire.Offset, records int) {
+	end = offset
+	for _, b := range c.span(offset) {
+		records += max(int(b.Next-end)-b.exclusions, 0)
+		end = b.Next
+	}
+	return end, records
+}
+
 func (c *Cache) wantsBesideScan() bool {
 	return c.wants[ToDeliver].set || c.wants[ToRefill].set || c.wants[ToMove].set
 }
 
-// want asks for a read, unless one from a lower offset is wanted for the same purpose.
+// want asks for a read, unless one from a lower offset is still needed for the same purpose.
 func (c *Cache) want(p Purpose, offset wire.Offset) {
-	if w := &c.wants[p]; !w.set || offset < w.offset {
+	if w := &c.wants[p]; !w.set || offset < w.offset || c.find(w.offset) != nil {
 		w.set, w.offset = true, offset
 	}
 }

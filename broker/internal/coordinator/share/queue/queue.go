@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/coordinator/share/state"
+	"github.com/teralog/teralog/internal/schema/recordfilter"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
@@ -25,7 +26,8 @@ type Rules struct {
 	ByKey         bool
 	Strict        bool // needs ByKey and DeadLetters
 	DeadLetters   bool
-	Backoff       []time.Duration // by delivery; the last repeats
+	Backoff       []time.Duration           // by delivery; the last repeats
+	Filter        *recordfilter.QueueFilter // by which the owner has marked the cache's batches; see Filter
 }
 
 func (rules *Rules) notices() bool { return rules.Strict || rules.Notices }
@@ -36,7 +38,7 @@ func (rules *Rules) exhausted(r *record) bool {
 }
 
 // Counts are the events since they were last taken.
-type Counts struct{ Accepted, Released, Rejected, Renewed, TimedOut, Skipped int64 }
+type Counts struct{ Accepted, Released, Rejected, Renewed, TimedOut, Skipped, Filtered int64 }
 
 // A Queue is a share group's progress in one partition. Its methods are the changes that concern
 // several of its parts. It is not safe for concurrent use, and must not be copied.
@@ -64,7 +66,7 @@ type Queue struct {
 func newQueue(next wire.Offset) *Queue {
 	q := &Queue{next: next, order: noOrder(), retries: retryPolicy{mayHavePersistent: true}}
 	q.window = window{deadline: Never, reasons: map[wire.Offset]string{}}
-	q.parked = parking{order: &q.order, growth: &q.Growth, deadline: Never, table: table{byKey: map[uint64]*parkedKey{}}}
+	q.parked = parking{order: &q.order, growth: &q.Growth, deadline: Never, table: table{byKey: map[uint64]*parkedKey{}, uncountedBelow: next}}
 	q.Waits = Waits{order: &q.order, parked: &q.parked}
 	return q
 }
@@ -86,6 +88,9 @@ func (q *Queue) SetRules(rules Rules) {
 		q.order.enable(q.next)
 	default:
 		q.order.disable(q.window.records)
+	}
+	if rules.Filter != q.rules.Filter {
+		q.Cache.Clear()
 	}
 	q.rules = rules
 	for i := 0; !rules.DeadLetters && q.window.dead > 0; i++ {

@@ -42,14 +42,15 @@ func newRig(t *testing.T, change func(*Rules)) *rig {
 func byKey(r *Rules)  { r.ByKey = true }
 func anyOrder(*Rules) {}
 
+// buildBatch gives each record the header t, with its offset modulo 3.
 func buildBatch(base wire.Offset, codec wire.Codec, keys []string) wire.Batch {
 	builder := wire.NewBuilder(wire.BuilderOptions{Topic: wire.FirstUserTopic, Codec: codec})
-	for _, key := range keys {
+	for i, key := range keys {
 		var k []byte
 		if key != "" {
 			k = []byte(key)
 		}
-		builder.Add(1, k, bytes.Repeat([]byte("v"), 20), nil)
+		builder.Add(1, k, bytes.Repeat([]byte("v"), 20), []wire.Header{{Key: []byte("t"), Value: fmt.Append(nil, (int(base)+i)%3)}})
 	}
 	buf, _ := builder.Build()
 	b := wire.Batch(buf.B)
@@ -75,7 +76,7 @@ func (r *rig) read() bool {
 	if ok {
 		i := slices.IndexFunc(r.log, func(b wire.Batch) bool { return b.NextOffset() > from })
 		batches, err := Decode(from, slices.Concat(r.log[i:min(i+2, len(r.log))]...), nil, false)
-		if err != nil {
+		if err = cmp.Or(err, Filter(batches, r.rules.Filter)); err != nil {
 			r.Fatal(err)
 		}
 		for _, b := range batches {

@@ -26,15 +26,15 @@ func (q *Queue) FirstMissing(records int) (from wire.Offset, missing bool) {
 			records--
 		}
 	}
-	from = q.Cache.end(q.next)
-	return from, from-q.next < wire.Offset(records) && !q.Full()
+	from, cached := q.Cache.ahead(q.next)
+	return from, cached < records && !q.Full()
 }
 
 // NextPrefetch returns where the cached records ahead of the scan end. due says that they are fewer
 // than records, that the cache has room, and that no read for another purpose would have to wait.
 func (q *Queue) NextPrefetch(records int) (from wire.Offset, due bool) {
-	from = q.Cache.end(q.next)
-	return from, from-q.next < wire.Offset(records) && q.Cache.bytes <= maxCacheBytes && !q.Cache.wantsBesideScan()
+	from, cached := q.Cache.ahead(q.next)
+	return from, cached < records && q.Cache.bytes <= maxCacheBytes && !q.Cache.wantsBesideScan()
 }
 
 // Postpone holds back the reads for a purpose, after such a read has brought nothing.

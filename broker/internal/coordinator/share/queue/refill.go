@@ -44,7 +44,15 @@ func (q *Queue) refillFrom(span []cached, now time.Duration) {
 	for _, b := range span {
 		for i, _ := b.search(from); i < len(b.Records) && left > 0; i++ {
 			ref := &b.Records[i]
-			if p := q.parked.byKey[ref.Key]; p != nil && p.portion > 0 && ref.Offset >= p.From && !q.readmit(p, ref, now) {
+			p := q.parked.byKey[ref.Key]
+			if p == nil || p.portion == 0 || ref.Offset < p.From {
+				continue
+			}
+			delivered := p.Deliveries > 0 && ref.Offset == p.From
+			if b.excludes(i) && !delivered && !mem.Mutant("filter ignored for a parked key") {
+				continue
+			}
+			if !q.readmit(p, ref, now) {
 				p.portion = 0
 				left--
 			}

@@ -43,7 +43,11 @@ func (q *Queue) repeat(p *parkedKey) bool {
 	if !q.order.complete() || q.Len() >= q.rules.MaxRecords || q.window.at(p.Origin) != nil {
 		return false
 	}
-	q.order.chain(q.window.insert(record{offset: p.Origin, key: p.Key}))
+	r := q.window.insert(record{offset: p.Origin, key: p.Key})
+	if q.rules.Filter != nil { // which must not take it for a new record
+		r.deliveries = 1
+	}
+	q.order.chain(r)
 	return true
 }
 

@@ -36,6 +36,10 @@ type table struct {
 	repeated   int             // changes written since then, over all saves
 	start      wire.Offset     // the lowest From, if startKnown
 	startKnown bool
+
+	// A filter may have passed over records below this offset. A wider one would find them among
+	// the records of a parked key, whose count would then be too low.
+	uncountedBelow wire.Offset
 }
 
 func (t *table) has(key uint64) bool { return t.byKey[key] != nil }
@@ -63,12 +67,11 @@ func (t *table) touch(p *parkedKey) {
 // add adds a record to those of its key that are left to a later search.
 func (t *table) add(key uint64, offset wire.Offset) *parkedKey {
 	p := t.entry(key)
+	exact := p.Records == 0 || p.Exact
 	if p.Records == 0 || offset < p.From {
 		p.From, p.searched = offset, 0
 	}
-	if offset >= p.End {
-		p.End, p.Exact = offset+1, true
-	}
+	p.End, p.Exact = max(p.End, offset+1), exact && p.From >= t.uncountedBelow
 	p.Records++
 	return p
 }

@@ -27,6 +27,7 @@ type Taker struct {
 // If records are missing from the cache it takes fewer, and NextRead asks for them.
 func (q *Queue) Take(t *Taker, now time.Duration) []Pick {
 	q.readKeys()
+	q.dropExcluded()
 	q.parked.wake(q.rules.MaxRecords/2-q.Len(), now) // half of the window is left to other keys
 	if t.Reclaim {
 		return q.takeTracked(t)
@@ -202,6 +203,10 @@ func (q *Queue) scan(t *Taker, picks []Pick, now time.Duration) []Pick {
 		for ; i < len(b.Records) && t.Records > 0 && !q.Full(); i++ {
 			ref := &b.Records[i]
 			q.next = ref.Offset + 1
+			if b.excludes(i) {
+				q.noteFiltered(ref.Offset)
+				continue
+			}
 			if q.passParked(ref) {
 				continue
 			}

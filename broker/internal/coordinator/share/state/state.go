@@ -84,7 +84,7 @@ type ParkedKey struct {
 	From    wire.Offset
 	Records int64       // too high after compaction or retention
 	End     wire.Offset // none lies at or after it; 0: unknown
-	Exact   bool        // the last one is at End-1
+	Exact   bool        // the last one is at End-1, and Records is not too low
 
 	// The record at From has had Deliveries, and backs off until State.Clock reaches Due.
 	Deliveries int16

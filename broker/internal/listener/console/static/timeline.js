@@ -48,7 +48,7 @@ const pageSize = 100; // records
 const brief = (text) => cut(text, 200);
 const shown = (b) => shownUpTo(b, 200);
 const deliveries = (s) => (s.deliveries ? ` after delivery ${s.deliveries}` : "");
-const moods = { not_yet: "none", passed_or_discarded: "none", unknown: "none", passed: "none", accepted: "none", becoming_letter: "bad", dead_letter: "bad", discarded: "bad" };
+const moods = { not_yet: "none", passed_or_discarded: "none", unknown: "none", passed: "none", accepted: "none", filtered: "none", becoming_letter: "bad", dead_letter: "bad", discarded: "bad" };
 
 function stateText(s) {
   switch (s.state) {
@@ -59,6 +59,7 @@ function stateText(s) {
     case "behind_letter": return s.behind === undefined ? "waiting behind a dead letter" : `waiting behind the dead letter of offset ${s.behind}`;
     case "passed": return "passed, perhaps skipped"; // groups store only how far they have come
     case "accepted": return "accepted or skipped";
+    case "filtered": return "does not match the current filter";
     case "becoming_letter": return "becoming a dead letter";
     case "redriven": return `redriven, ${s.retry && s.retry.state !== "not_yet" ? stateText(s.retry) : "waiting"}`;
     default: return s.state.replaceAll("_", " ");
