@@ -35,7 +35,7 @@ func (s *site) wantReceipt(id string, state wire.ErasureState, texts ...string) 
 	s.t.Helper()
 	var e wire.Erasure
 	var err error
-	for range 120 {
+	for range 180 { // a chain of three clusters takes a minute
 		e, err = s.Operator().DescribeErasure(s.ctx, id)
 		for _, statement := range e.Statements {
 			found := e.State == state

@@ -37,3 +37,7 @@ func (n *Node) noteRecovery(image *coord.Image) error {
 // RecoveredAt returns the time of the recovery that began this generation in Unix milliseconds,
 // or 0. A generation that supersedes another has the later time.
 func (n *Node) RecoveredAt() int64 { return n.guard.Time }
+
+// EntriesAtStart returns the length of the metadata log that this process found on its disk. If the
+// disk is an old copy, it lacks whatever the node did after those entries.
+func (n *Node) EntriesAtStart() wire.Offset { return n.entriesAtStart }

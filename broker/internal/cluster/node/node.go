@@ -49,6 +49,8 @@ type Node struct {
 	barriers   *reconcile.Barriers
 	detector   *liveness.Detector
 
+	entriesAtStart wire.Offset
+
 	peerID   atomic.Pointer[wire.UUID] // see PeerHello
 	foreign  foreignPeers
 	state    atomic.Int32

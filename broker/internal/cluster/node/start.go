@@ -141,6 +141,7 @@ func (n *Node) openMetadata() (err error) {
 		return err
 	}
 	n.guard.Watch(n.coord)
+	n.entriesAtStart = wire.Offset(n.coord.Status().Last)
 	return nil
 }
 

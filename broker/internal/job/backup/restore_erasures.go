@@ -175,6 +175,10 @@ func (d *driver) importOps(image *coord.Image, e knownErasure) (ops []coord.Op) 
 	for _, p := range e.parts {
 		source := d.plan.partition(p.Partition)
 		if source == nil {
+			if !known && d.wholeCluster() && slices.Contains(e.Topics, p.Topic) && d.plan.mayHaveCopiesOf(p.Topic) { // the search for copies needs the positions
+				ops, added[p.Key()] = append(ops, erased.AddOps(image, []erased.Part{p})...), true
+				h.Topics = slices.Compact(slices.Sorted(slices.Values(append(h.Topics, p.Topic))))
+			}
 			continue
 		}
 		t := image.TopicByID(d.plan.local(source).Topic)

@@ -9,6 +9,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/security/audit"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/backupapi"
 	"github.com/teralog/teralog/wire"
@@ -61,7 +62,11 @@ func (s *Service) Copies(image *coord.Image, topics []string) (all []*coord.Topi
 	owners := s.Owners(image)
 	for t := range image.AllTopics() {
 		named := func(origin string) bool { return slices.Contains(topics, origin) || origin == wire.Wildcard } // which stands for unknown ones
-		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(owners.Origins(t.Name), named) {
+		origins := owners.Origins(t.Name)
+		if t.Trashed() { // the index knows only the topics that clients see
+			origins = slices.Concat(origins, ownership.LineageOf([]string{t.Name}).Origins(t.Name), []string{t.Config.DelayTarget})
+		}
+		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(origins, named) {
 			all = append(all, t)
 		}
 	}

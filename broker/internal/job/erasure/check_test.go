@@ -26,6 +26,7 @@ func TestIndexFollowsAPartUntilItIsForgotten(t *testing.T) {
 		}
 	}
 	after(erased.AddOps(h.Node.Image(), parts), "[{3 0 30 0}] []")
+	after(erased.ProgressOf(h.Node.Image(), parts[0]).ConfirmOps(erased.Broker(h.Node.ID()), erased.Confirmation{Stage: erased.Checked}), "[{3 0 30 0}] []")
 	finish, _ := finishOps(h.Node.Image()) // since the topic is gone
 	after(finish, "[{3 0 30 0}] []")
 	after(erased.ForgetOps(h.Node.Image(), "e"), "[] []")

@@ -6,5 +6,7 @@
 // all have confirmed (finish.go), and searches for retries and dead letters of the records until it finds none
 // (package sweeper). Handlers write no more of those (check.go). A receipt is computed from the metadata alone (receipt.go).
 //
+// After a start, a broker reviews the erasures whose end its disk has not seen, since that may be an old copy (review.go).
+//
 // Nothing runs while no erasure is under way.
 package erasure

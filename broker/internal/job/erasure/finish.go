@@ -31,6 +31,15 @@ func absentBrokers(image *coord.Image) (nodes []wire.NodeID) {
 	return nodes
 }
 
+func checkedByAllBrokers(image *coord.Image, x erased.Progress) bool {
+	for _, b := range image.Brokers() {
+		if b.Epoch != 0 && !b.Witness() && x.Of(erased.Broker(b.Node)).Stage < erased.Checked {
+			return false
+		}
+	}
+	return true
+}
+
 // finishOps returns one command's worth of them. A part's operations are never split.
 func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
 	add := func(some ...coord.Op) bool {
@@ -42,7 +51,7 @@ func finishOps(image *coord.Image) (ops []coord.Op, more bool) {
 	allPresent := len(absentBrokers(image)) == 0
 	for p := range erased.Open(image, "") {
 		switch x := erased.ProgressOf(image, p); {
-		case x.State == nil && !image.Deleted(p.Partition.Topic) && !tier.HasObjects(image, p.Partition.Topic): // its files and objects are gone
+		case x.State == nil && !image.Deleted(p.Partition.Topic) && !tier.HasObjects(image, p.Partition.Topic) && checkedByAllBrokers(image, x): // its files and objects are gone
 			if !add(erased.FinishOps(image, p, nil)...) {
 				return ops, true
 			}

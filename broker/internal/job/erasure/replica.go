@@ -33,6 +33,8 @@ type job struct {
 	replica *repl.Partition
 	stage   erased.Stage
 	parts   []erased.Part
+	blocked bool        // the replica is of a delay topic that cannot pass its records on, so nothing trims them
+	start   wire.Offset // of its log, when the job began
 }
 
 func (w *replicaWorker) pass(co *task.Coro) (again bool) {
@@ -41,6 +43,7 @@ func (w *replicaWorker) pass(co *task.Coro) (again bool) {
 		again = again || err == errNotYet || errors.Is(err, storage.ErrStale)
 		_ = w.Put(co, ops) // a later pass finds the same
 	}
+	_ = w.Put(co, w.checkDeleted(w.Node.Image())) // likewise
 	return again
 }
 
@@ -66,7 +69,7 @@ func (w *replicaWorker) jobs(image *coord.Image) (jobs []job) {
 	for _, id := range slices.SortedFunc(maps.Keys(byPartition), comparePartitions) {
 		for stage, parts := range byPartition[id] {
 			if replica := w.Node.Set().Replica(id); replica != nil && len(parts) > 0 {
-				jobs = append(jobs, job{replica, erased.Stage(stage), parts})
+				jobs = append(jobs, job{replica: replica, stage: erased.Stage(stage), parts: parts})
 			}
 		}
 	}
@@ -84,8 +87,9 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 	if len(j.parts) == 0 {
 		return nil, nil
 	}
+	j.blocked, j.start = isBlocked(image, j.replica.ID()), j.replica.View().Start
 	hasRecords := false
-	var quarantined []string
+	var notes []coord.Op
 	switch v := j.replica.View(); {
 	case v.Err != nil:
 		err = v.Err
@@ -95,7 +99,8 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 		err = w.clean(co, j)
 	default:
 		if hasRecords, err = w.check(co, image, j); err == nil {
-			quarantined, err = w.Purger.Quarantined(j.replica.ID())
+			notes, err = w.quarantineNotes(image, j.parts...)
+			notes = append(notes, blockedNotes(j)...)
 		}
 	}
 	for _, p := range j.parts {
@@ -104,13 +109,12 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 		case hasRecords:
 			ops = append(ops, x.ReopenOps(self)...)
 		case err == nil:
-			ops = append(ops, w.quarantineNotes(p, quarantined)...)
 			ops = append(ops, x.ConfirmOps(party, erased.Confirmation{Stage: j.stage})...)
 		case err != errNotYet && !errors.Is(err, storage.ErrStale):
 			ops = append(ops, x.ConfirmOps(party, erased.Confirmation{Stage: j.stage - 1, Trouble: err.Error()})...)
 		}
 	}
-	return ops, err
+	return append(notes, ops...), err
 }
 
 func (w *replicaWorker) compact(image *coord.Image, j job) error {
@@ -195,6 +199,9 @@ func (w *replicaWorker) awaitFiles(j job, all wire.ErasedRecords) error {
 	for _, p := range j.parts {
 		purgeTo = max(purgeTo, p.PurgeTo)
 	}
+	if j.blocked {
+		purgeTo = min(purgeTo, j.start)
+	}
 	if purgeTo = w.reachable(w.Node.Image(), j.replica, purgeTo); purgeTo > 0 {
 		switch r := w.Purger.Local(&wire.PurgeRequest{ID: j.replica.ID(), Before: purgeTo}); {
 		case r.Failed:
@@ -251,14 +258,4 @@ func (w *replicaWorker) rewrite(co *task.Coro, p *repl.Partition, records wire.E
 		w.rewrites.Add(1)
 	}
 	return err
-}
-
-// quarantineNotes names the places in which the node keeps bytes that a part's partition has given up.
-func (w *replicaWorker) quarantineNotes(p erased.Part, quarantined []string) (ops []coord.Op) {
-	for _, path := range quarantined {
-		subject := fmt.Sprintf("%.500s on node %d", path, w.Node.ID())
-		ops = append(ops, erased.NoteOp(p.Erasure, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject,
-			Detail: "quarantined records of " + p.Topic + ", which only an operator deletes"}))
-	}
-	return ops
 }

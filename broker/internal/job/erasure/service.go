@@ -46,11 +46,12 @@ type Config struct {
 // A Service is one broker's part in the erasures. Its methods are safe for concurrent use and do not block.
 type Service struct {
 	Config
-	replicaLoop, finishLoop, sweepLoop loop
-	rewrites                           atomic.Int64
-	settled                            atomic.Int64 // Health has found that the headers up to this version wait for nothing
+	replicaLoop, finishLoop, sweepLoop, reviewLoop loop
+	rewrites                                       atomic.Int64
+	settled                                        atomic.Int64 // Health has found that the headers up to this version wait for nothing
 
 	unswept unsweptSet
+	review  review
 	index   partIndex
 }
 
@@ -64,6 +65,8 @@ func New(c Config) *Service {
 			s.Sweep(co, s)
 			return false
 		}}
+	s.review.replicaWorker.Service = s
+	s.reviewLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("a review of erasures", 1, 1).NewGroup(), needed: s.review.needed, pass: s.review.pass}
 	return s
 }
 
@@ -73,6 +76,9 @@ func (s *Service) Changed(image *coord.Image) {
 	if hasWork(image) {
 		s.replicaLoop.start()
 		s.finishLoop.start()
+	}
+	if image.TableLen(erased.HeadersTable) > 0 && s.review.needed() {
+		s.reviewLoop.start()
 	}
 	if s.unswept.follow(image) {
 		s.sweepLoop.start()

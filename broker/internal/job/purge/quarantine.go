@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"strings"
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/health"
@@ -46,8 +45,9 @@ func (w *worker) listQuarantine() {
 	w.copies.Store(&copies)
 }
 
-// Quarantined returns the files and folders with bytes that a partition has given up. It waits for the disks.
-func (s *Service) Quarantined(id wire.PartitionID) (paths []string, _ error) {
+// Quarantined returns the files and folders with bytes that partitions have given up, also deleted ones. It waits for the disks.
+func (s *Service) Quarantined() (map[wire.PartitionID][]string, error) {
+	paths := map[wire.PartitionID][]string{}
 	for _, w := range s.workers.Values() {
 		dir := path.Join(w.dir.Path(), "quarantine")
 		entries, err := w.dir.FS().ReadDir(dir)
@@ -55,8 +55,9 @@ func (s *Service) Quarantined(id wire.PartitionID) (paths []string, _ error) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if strings.HasPrefix(e.Name, fmt.Sprintf("%d-%d-", id.Topic, id.Partition)) {
-				paths = append(paths, path.Join(dir, e.Name))
+			var id wire.PartitionID
+			if _, err := fmt.Sscanf(e.Name, "%d-%d-", &id.Topic, &id.Partition); err == nil {
+				paths[id] = append(paths[id], path.Join(dir, e.Name))
 			}
 		}
 	}

@@ -34,6 +34,9 @@ func Replica(state *coord.Partition, node wire.NodeID) Party {
 	return Party(fmt.Sprintf("%d-%x", node, dir[:4]))
 }
 
+// Broker returns the party of a node for a partition that has been deleted. It confirms only Checked, once it has named its quarantined files.
+func Broker(node wire.NodeID) Party { return Party(fmt.Sprint(node)) }
+
 // A Confirmation is a party's progress with an open part.
 //
 //	| stage u8 | trouble |

@@ -50,6 +50,8 @@ type Header struct {
 	Cancelled   int64 `json:"cancelled,omitempty"`   // pending delayed records and retries
 	Discarded   int64 `json:"discarded,omitempty"`   // dead letters
 
+	SweptAt wire.Offset `json:"sweptAt,omitempty"` // the metadata's version when it last reached Swept
+
 	// Awaits names the mirror whose source may still send records or copies.
 	Awaits string `json:"awaits,omitempty"`
 

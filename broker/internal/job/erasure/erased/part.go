@@ -14,6 +14,9 @@ import (
 // maxPartRecords keeps a part within coord.MaxValueBytes.
 const maxPartRecords = 1500
 
+// NothingTrimmed is the PurgeTo of a part that only has the replicas name their quarantined files.
+const NothingTrimmed wire.Offset = -1
+
 // A Part is the work of an erasure in one partition. It is immutable.
 //
 //	| topic u64 | partition i32 | topic's name string | compactTo i64 | purgeTo i64 | stored i32 | inStore bool | nodes []i32 |
@@ -153,6 +156,12 @@ func FinishOps(image *coord.Image, p Part, nodes []wire.NodeID) []coord.Op {
 		ops = append(ops, coord.Op{Table: ConfirmationsTable, Key: c.Key, Delete: true, Expect: c.Version})
 	}
 	return ops
+}
+
+// UnfinishOps undoes FinishOps.
+func UnfinishOps(p Part) []coord.Op {
+	p.Nodes, p.InStore = nil, false
+	return []coord.Op{{Table: OpenTable, Key: p.Key(), Value: p.Encode()}, {Table: FinishedTable, Key: p.Key(), Delete: true}}
 }
 
 // Fitting returns as many of the first operations as fit one command.

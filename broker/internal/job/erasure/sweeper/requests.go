@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/coordinator/coordinators"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
@@ -57,11 +58,21 @@ func (w *sweep) askCoordinator(co *task.Coro, kind wire.CoordinatorKind, key str
 	return w.ask(co, wire.PartitionID{Topic: t.ID, Partition: wire.ShardOf(key, len(t.States))}, req, resp, outcome)
 }
 
-// offset returns the start or the high watermark of a partition.
+func (w *sweep) callPeer(co *task.Coro, to wire.NodeID, req, resp wire.Message) error {
+	return co.Wait(func(done func(error)) { w.Node.Net().Call(to, peernet.Service, req, resp, done) })
+}
+
+// offset returns the start or the high watermark of a partition. It asks as a peer, to which internal topics are open.
 func (w *sweep) offset(co *task.Coro, id wire.PartitionID, kind wire.OffsetKind) (wire.Offset, error) {
 	req := &wire.ListOffsetsRequest{Queries: []wire.OffsetQuery{{Topic: id.Topic, Partition: id.Partition, Epoch: wire.NoEpoch, Kind: kind}}}
 	var resp wire.ListOffsetsResponse
-	if err := w.ask(co, id, req, &resp, func() wire.Code { return resp.Results[0].Code }); err != nil {
+	err := w.atLeader(co, id, func(leader wire.NodeID) error {
+		if err := w.callPeer(co, leader, req, &resp); err != nil || resp.Results[0].Code == wire.CodeOK {
+			return err
+		}
+		return resp.Results[0].Code
+	})
+	if err != nil {
 		return 0, err
 	}
 	return resp.Results[0].Offset, nil

@@ -39,7 +39,7 @@ func (sw Sweeper) Run(co *task.Coro, s *erasure.Service) {
 	var ended []coord.Op
 	for _, h := range s.DueSweeps() {
 		if h.Phase == erased.Purging {
-			h.Phase = erased.Swept
+			h.Phase, h.SweptAt = erased.Swept, s.Node.Image().Version()
 			ended = append(ended, h.Op())
 		} else {
 			due = append(due, h)

@@ -1,11 +1,11 @@
 package sweeper
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/coord"
@@ -214,8 +214,8 @@ func (w *sweep) delayShards() (ids []wire.PartitionID) {
 	return ids
 }
 
-// remnants returns the parts that remove what no search can see: the trimmed records
-// of the topics with copies, and the delivered and cancelled records in the pages of delays.
+// remnants returns the parts that remove what no search can see: the trimmed records of the topics with copies,
+// those of delay topics in the mirrors' old cuts, and the delivered and cancelled records in the pages of delays.
 func (w *sweep) remnants(co *task.Coro, copies []*coord.Topic) (parts []erased.Part, _ error) {
 	image := w.Node.Image()
 	var targets []wire.TopicID
@@ -236,9 +236,19 @@ func (w *sweep) remnants(co *task.Coro, copies []*coord.Topic) (parts []erased.P
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", t.Name, err)
 			}
-			if offset > 0 && !mem.Mutant("erasure leaves trimmed copies") {
-				parts = append(parts, erased.Part{Partition: id, Topic: t.Name, PurgeTo: offset})
+			if (offset > 0 || !t.Config.Held()) && !mem.Mutant("erasure leaves trimmed copies") {
+				parts = append(parts, erased.Part{Partition: id, Topic: t.Name, PurgeTo: cmp.Or(offset, erased.NothingTrimmed)})
 			}
+		}
+	}
+	if t := image.TopicByID(coord.MirrorsTopic); t != nil {
+		id := wire.PartitionID{Topic: t.ID}
+		end, err := w.offset(co, id, wire.Latest)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", t.Name, err)
+		}
+		if end > 0 && !mem.Mutant("erasure leaves a mirror's old cuts") {
+			parts = append(parts, erased.Part{Partition: id, Topic: t.Name, CompactTo: end})
 		}
 	}
 	for _, id := range w.delayShards() {
@@ -259,9 +269,7 @@ func (w *sweep) scrubDelays(co *task.Coro, shard wire.PartitionID, targets []wir
 	req := &peer.ScrubDelaysRequest{Shard: shard.Partition, Topics: targets, Before: -1}
 	for {
 		resp := new(peer.ScrubDelaysResponse)
-		err := w.atLeader(co, shard, func(leader wire.NodeID) error {
-			return co.Wait(func(done func(error)) { w.Node.Net().Call(leader, peernet.Service, req, resp, done) })
-		})
+		err := w.atLeader(co, shard, func(leader wire.NodeID) error { return w.callPeer(co, leader, req, resp) })
 		if err != nil || !resp.More {
 			return resp.End, err
 		}

@@ -18,12 +18,6 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// A response ends with the erasure that reaches one of these limits.
-const (
-	maxOffers     = 1000
-	maxOfferBytes = 2 << 20
-)
-
 // ServeErasures answers another cluster's mirror. Its reports become notes of the erasures.
 func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRequest, reply func(wire.Message, error)) {
 	if req.Action == wire.MirrorErasuresProbe && !s.Stale() {
@@ -160,7 +154,7 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 		if stored.Version > item.Version && note.State <= wire.ErasureRemains {
 			continue
 		}
-		if len(resp.Erasures) == maxOffers || bytes >= maxOfferBytes {
+		if meta.OfferIsFull(len(resp.Erasures), bytes) {
 			resp.Cursor = min(resp.Cursor, item.Version-1)
 			continue
 		}
@@ -229,7 +223,7 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, concerned bool
 // topicsOf returns the existing topics that an erasure names, or in which it has found copies.
 func topicsOf(image *coord.Image, h erased.Header) (ids []wire.TopicID) {
 	for _, name := range h.Topics {
-		if t := image.Topic(name); t != nil {
+		if t := image.AnyTopic(name); t != nil {
 			ids = append(ids, t.ID)
 		}
 	}

@@ -30,3 +30,6 @@ func SameCluster(a, b string) bool {
 	_, b, _ = strings.Cut(b, "@")
 	return a != "" && a == b
 }
+
+// OfferIsFull reports whether a source adds no further erasure to a response with that many, whose parts have that size.
+func OfferIsFull(erasures, partBytes int) bool { return erasures >= 1000 || partBytes >= 2<<20 }

@@ -19,6 +19,7 @@ import (
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -41,7 +42,7 @@ type erasureFollower struct {
 
 // A followedErasure is one that the source has yet to record as confirmed.
 type followedErasure struct {
-	digest   uint64
+	digest   uint64 // 0: the source no longer offers it
 	final    bool
 	since    time.Duration // the mirror must reach the source's state of this time
 	caughtUp bool          // it has done so once
@@ -214,9 +215,6 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 	}
 	before := f.pending
 	f.version, f.cursor, f.pending = 0, resp.Cursor, map[string]*followedErasure{}
-	if len(resp.Erasures) == 0 {
-		f.version = resp.Version
-	}
 	for _, e := range resp.Erasures {
 		if known := before[e.ID]; known != nil && known.digest == e.Digest && len(e.Topics) == 0 {
 			f.pending[e.ID] = known
@@ -226,11 +224,37 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 			err = host.About(fmt.Sprintf("%.40s", e.ID), failure)
 		}
 	}
+	f.addWithdrawn(resp, before)
+	if len(resp.Erasures)+len(f.pending) == 0 {
+		f.version = resp.Version
+	}
 	return errors.Join(err, f.settle(co))
 }
 
 const confirmedFormat = "%d records and %d copies; confirmed by all its replicas; " +
 	"a record that only the mirror still has, such as one that its source had trimmed or expired, was not found and stays there"
+
+// addWithdrawn counts an erasure as final if it waits for the source, which no longer offers it. Its topics have been deleted there.
+func (f *erasureFollower) addWithdrawn(resp *wire.MirrorErasuresResponse, before map[string]*followedErasure) {
+	offered, bytes := map[string]bool{}, 0
+	for _, e := range resp.Erasures {
+		offered[e.ID] = true
+		for _, p := range e.Parts {
+			bytes += len(p.Data)
+		}
+	}
+	if resp.Version == 0 || meta.OfferIsFull(len(resp.Erasures), bytes) {
+		return
+	}
+	for h := range erased.Headers(f.Image()) {
+		if h.Awaits != f.Name || offered[h.ID] {
+			continue
+		}
+		if f.pending[h.ID] = before[h.ID]; before[h.ID] == nil || before[h.ID].digest != 0 {
+			f.pending[h.ID] = &followedErasure{final: true, since: f.Now().Mono}
+		}
+	}
+}
 
 // reports leaves out the mirrors in the source's cluster, which during a failback would wait for each other.
 func (f *erasureFollower) reports() (all []wire.ErasureReport) {
@@ -284,7 +308,8 @@ func (f *erasureFollower) apply(co *task.Coro, e wire.MirroredErasure) error {
 	}
 	topics := slices.Compact(slices.Sorted(slices.Values(slices.Concat(h.Topics, e.Topics))))
 	ops := erased.AddOps(image, parts)
-	if len(ops) == 0 && len(topics) == len(h.Topics) {
+	mayReceiveCopies := !e.Final && !f.Ended() && h.Awaits == "" // as in a failback, when this cluster knows the erasure already
+	if len(ops) == 0 && len(topics) == len(h.Topics) && !mayReceiveCopies {
 		return nil
 	}
 	h.Topics, h.Phase = topics, erased.Submitted
@@ -303,7 +328,7 @@ func (f *erasureFollower) apply(co *task.Coro, e wire.MirroredErasure) error {
 func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wire.PartitionID][]wire.ErasedRecord) ([]erased.Part, error) {
 	l, linked := f.links[p.Partition.Topic]
 	n, records := p.Partition.Partition, wire.SortErased(p.Records())
-	if !linked || n < 0 || l.Promoted() && int(n) >= len(l.Forks) {
+	if !linked || mem.Mutant("mirror confirms an erasure without applying it") || n < 0 || l.Promoted() && int(n) >= len(l.Forks) {
 		return nil, nil
 	}
 	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
