@@ -15,8 +15,8 @@ import (
 // An admin gives random commands to a cluster, and in most seeds to its standby, while clients
 // work. It is a script: each command runs the simulation until it has ended.
 //
-// The commands are in admin_topics.go, admin_erasures.go and admin_sites.go, and the clients in admin_clients.go.
-// admin_ledger.go keeps what is owed to the clients, and admin_checks.go verifies that.
+// The commands are in admin_topics.go, admin_erasures.go and admin_sites.go, and the clients in admin_clients.go and admin_copiers.go.
+// admin_ledger.go keeps what is owed to the clients, and admin_checks.go and admin_receipts.go verify that.
 type admin struct {
 	*world.World
 	active  *cluster // where the clients work
@@ -45,6 +45,7 @@ type adminPlan struct {
 	withheld bool // the mirror's user lacks alter-configs on the delay topic
 	trash    bool // all topics begin with a trash.period
 	standby  bool // there is a second site
+	erasing  bool // erasures are frequent, the clients make more copies, and faults are frequent and last longer
 }
 
 const (
@@ -92,6 +93,8 @@ type adminCommand struct {
 	run      func(a *admin, site *cluster, topic string) bool
 }
 
+var eraseCommand = adminCommand{"erase", 5, false, (*admin).erase}
+
 var adminCommands = []adminCommand{
 	{"delete", 3, false, (*admin).deleteForGood},
 	{"delete to the trash", 3, false, (*admin).deleteToTrash},
@@ -100,7 +103,7 @@ var adminCommands = []adminCommand{
 	{"create again", 4, false, (*admin).create},
 	{"add partitions", 2, false, (*admin).addPartition},
 	{"trim", 2, false, (*admin).trim},
-	{"erase", 5, false, (*admin).erase},
+	eraseCommand,
 	{"alter", 2, false, (*admin).alterAny},
 	{"seal", 1, false, (*admin).toggleSeal},
 	{"hold", 1, false, (*admin).toggleHold},
@@ -116,18 +119,26 @@ var adminCommands = []adminCommand{
 
 // runAdmin is Run for a seed in which an admin gives commands.
 func runAdmin(seed uint64, trace io.Writer) world.Report {
+	return playAdmin(seed, trace, world.New(seed, nil).OneIn("plan erasures", 3))
+}
+
+func playAdmin(seed uint64, trace io.Writer, erasing bool) world.Report {
 	w := world.New(seed, nil)
 	oneIn := func(n int) bool { return w.OneIn("plan admin", n) }
-	a := newAdmin(seed, trace, adminPlan{distant: oneIn(2), strict: oneIn(2), withheld: oneIn(3), trash: oneIn(3), standby: !oneIn(3)})
+	a := newAdmin(seed, trace, adminPlan{distant: oneIn(2), strict: oneIn(2), withheld: oneIn(3), trash: oneIn(3), standby: !oneIn(3), erasing: erasing})
 	return a.play(func() {
-		if a.OneIn("plan admin faults", 4) {
+		if a.OneIn("plan admin faults", 4) || erasing && a.OneIn("plan admin faults", 2) {
 			a.startFaults()
 		}
 		for left := 4 + a.Rand("admin").IntN(9); left > 0 && a.Violation == ""; {
 			if a.tryCommand() {
 				left--
-				a.pass(a.Between("admin", 0, 2500*time.Millisecond))
+				a.watchErasures(a.Between("admin", 0, 2500*time.Millisecond))
 			}
+		}
+		if erasing && len(a.erasures) > 0 && a.Now.Mono < a.faultsEnd {
+			a.clients.paused = true
+			a.watchErasures(a.faultsEnd - recoveryTime - a.Now.Mono)
 		}
 	})
 }
@@ -198,11 +209,18 @@ func (a *admin) sites() []*cluster {
 	return []*cluster{a.active, a.standby}
 }
 
+// recoveryTime is how long a cluster may need after its last fault.
+const recoveryTime = 10 * time.Second
+
 func (a *admin) startFaults() {
-	a.faultsEnd = a.Now.Mono + 2*faultTime + 10*time.Second
+	length := 2 * faultTime
+	if a.plan.erasing { // to reach the last search for copies
+		length = 4 * faultTime
+	}
+	a.faultsEnd = a.Now.Mono + length + recoveryTime
 	for _, site := range a.sites() {
 		site.faults.scheduleFaults()
-		a.After(2*faultTime, site.faults.end)
+		a.After(length, site.faults.end)
 	}
 }
 
@@ -219,6 +237,9 @@ func (a *admin) tryCommand() bool {
 	}
 	if a.standby != nil && r.IntN(3) == 0 {
 		site = a.standby
+	}
+	if a.plan.erasing && r.IntN(2+6*len(a.erasures)) == 0 { // where there are copies
+		cmd, site, kind = eraseCommand, a.active, kindOf([]string{queueTopic, queueTopic, targetTopic, kind.name}[r.IntN(4)])
 	}
 	return a.give(cmd, site, kind)
 }

@@ -24,7 +24,7 @@ func (a *admin) finish() {
 	a.clients.pause()
 	a.checkWrites(a.active, a.sealed)
 	a.unsealAll()
-	a.pass(quietTime)
+	a.watchErasures(quietTime)
 	a.until(func() string { return cmp.Or(a.followHealth(), a.unfinishedJob(), a.pendingDelays(), a.leftovers()) })
 	a.until(a.unconfirmedErasure)
 	if a.standby != nil {
@@ -160,6 +160,7 @@ func (a *admin) pendingDelays() string {
 		site.expect(site.newClient().askLeader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: n}, &wire.ListDelaysRequest{Shard: n}, resp))
 		if len(resp.Targets) > 0 {
 			a.undelete(site, targetTopic) // for which they wait without a finding
+			a.undelete(site, retryTopic)
 			return fmt.Sprintf("delayed records are pending for %s: %+v", site.name(resp.Targets[0].ID), resp.Targets[0])
 		}
 	}
@@ -208,6 +209,9 @@ func (a *admin) checkRecords(records []wire.Record, l *adminLedger, belongs func
 		r := l.find(record.Value)
 		if r != nil && found[r] {
 			a.Violate("%v is there twice", r)
+		}
+		if r != nil && r.aborted {
+			a.Violate("%v was aborted, but can be read", r)
 		}
 		if r != nil && r.erased {
 			a.Violate("%v is erased, but can be read", r)

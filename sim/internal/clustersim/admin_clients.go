@@ -43,6 +43,9 @@ func (a *admin) startClients() {
 	}
 	w.repeat(80*time.Millisecond, func() { w.write(delayTopic) })
 	w.repeat(400*time.Millisecond, w.schedule)
+	if a.plan.erasing {
+		w.startCopiers()
+	}
 	w.watchRoute()
 	w.startWorker()
 }
@@ -92,24 +95,34 @@ func (w *adminClients) write(name string) {
 		return
 	}
 	records := []wire.Record{{Key: r.value(), Value: r.value()}}
+	owed := []*owedRecord{r}
 	switch name {
+	case plainTopic, tieredTopic: // an erasure thins a batch, which compresses
+		if w.plan.erasing {
+			next := w.ledger.add(name, id.Partition)
+			owed, records = append(owed, next), append(records, wire.Record{Key: make([]byte, 100), Value: next.value()})
+		}
 	case compactedTopic:
 		records = append(records, wire.Record{Key: []byte("replaced"), Value: []byte("filler")})
 	case delayTopic:
 		r.due = w.drawDue(w.plan.distant)
 		records[0].Headers = []wire.Header{{Key: []byte("deliver-at"), Value: fmt.Append(nil, r.due)}}
 	case queueTopic:
-		records[0].Key = fmt.Append(nil, "order-", r.number%29)
+		records[0].Key = r.jobKey()
 	}
-	w.produce(r, id, records...)
+	w.produce(owed, id, records...)
 }
 
-func (w *adminClients) produce(r *owedRecord, id wire.PartitionID, records ...wire.Record) {
+// produce sends records, of which the first are the owed ones.
+func (w *adminClients) produce(owed []*owedRecord, id wire.PartitionID, records ...wire.Record) {
 	w.calls++
+	sentAt := w.Now.Wall
 	w.client.produceOnce(id, records, func(result wire.ProduceResult) {
 		w.calls--
-		if result.Code == wire.CodeOK {
-			r.ackedAt, r.offset = w.Now.Mono, result.Base
+		for i, r := range owed {
+			if result.Code == wire.CodeOK {
+				r.ackedAt, r.offset, r.time = w.Now.Mono, result.Base+wire.Offset(i), sentAt
+			}
 		}
 	})
 }
@@ -120,8 +133,12 @@ func (w *adminClients) schedule() {
 		return
 	}
 	r.due = w.drawDue(w.plan.distant && w.OneIn("admin's clients", 2))
-	req := &wire.ScheduleRequest{Session: wire.DelaySession{ID: w.site.newID()}, Times: []wire.DelayTime{{Millis: r.due}},
-		Batch: w.site.keyedBatch(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}, r.value())}
+	w.delay(r, id, r.due, wire.Record{Key: r.value(), Value: r.value()})
+}
+
+func (w *adminClients) delay(r *owedRecord, id wire.PartitionID, due int64, record wire.Record) {
+	req := &wire.ScheduleRequest{Session: wire.DelaySession{ID: w.site.newID()}, Times: []wire.DelayTime{{Millis: due}},
+		Batch: w.site.batchOf(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}, record)}
 	w.calls++
 	w.client.callLeader(w.site.shardOf(coord.DelaysTopic, id.String()), req, new(wire.ScheduleResponse), func(err error) {
 		w.calls--
@@ -137,9 +154,9 @@ func (w *adminClients) redrive(e handlertopic.Envelope) {
 	if retries == nil || int(e.Partition) >= min(len(retries.States), len(source.States)) {
 		return
 	}
-	r := w.ledger.add(retryTopic, e.Partition)
+	r := w.ledger.addCopy(retryTopic, w.ledger.find(e.Value))
 	e.Value, e.Attempts, e.Redrives = r.value(), 0, e.Redrives+1
-	w.produce(r, wire.PartitionID{Topic: retries.ID, Partition: e.Partition}, e.Seal())
+	w.produce([]*owedRecord{r}, wire.PartitionID{Topic: retries.ID, Partition: e.Partition}, e.Seal())
 }
 
 // routeOpen reports whether the metadata lets all records of the delay topic pass.

@@ -1,163 +1,181 @@
 package clustersim
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/sim/disksearch"
-	"github.com/teralog/teralog/storage/vfs"
+	"github.com/teralog/teralog/internal/rules/delaysearch"
+	"github.com/teralog/teralog/internal/rules/handlertopic"
 	"github.com/teralog/teralog/wire"
 )
 
 // An adminErasure is one that a site has accepted.
-//
-// The search for retries and letters uses the Go client, which cannot run in the simulator.
-// So only records without such copies are erased, and the statements that wait for that search are ignored:
-// its own, and those between a mirror and its source. Each site is checked by its own receipt instead.
 type adminErasure struct {
 	id      string
-	site    *cluster
-	topic   *coord.Topic
-	records []*owedRecord
+	site    *cluster // nil after a restore
+	topic   string
+	records []sighting
+	noted   map[*cluster]string // the last receipt in the trace
+	checked bool                // by the receipt of site
 }
 
-// erase removes a few records of a topic, and in half of the cases waits for the receipt.
+// A sighting is where the admin's search has found a record. As with the command, the brokers find its copies.
+type sighting struct {
+	number   int // in the ledger
+	id       wire.PartitionID
+	position wire.ErasedRecord // with NotStored if it is pending, or only a dead letter is left
+}
+
+func (s sighting) stored() bool { return s.position.AppendTime != wire.NotStored }
+
+func (s sighting) pending() bool { return s.position.Offset < 0 }
+
+// erase removes a few records of a topic, and sometimes waits for the receipt.
 func (a *admin) erase(site *cluster, name string) bool {
-	t := site.image.Topic(name)
-	if site != a.active || t == nil || name == delayTopic || kindOf(name).madeByBrokers() {
+	if site != a.active || site.image.Topic(name) == nil || name == delayTopic || kindOf(name).madeByBrokers() {
 		return false
 	}
-	e := &adminErasure{id: fmt.Sprintf("20260101-000000-%06d", a.Steps%1e6), site: site, topic: t}
-	req := &wire.ErasureRequest{Action: wire.ErasureAdd, ID: e.id, Topics: []string{name}, Urgent: true, Complete: true}
-	candidates := slices.DeleteFunc(slices.Clone(a.ledger.records), func(r *owedRecord) bool {
-		return r.topic != name || !r.owed() || r.offset < 0 || r.isJob() && r.number%rejectedEvery == 0 || int(r.partition) >= len(t.States)
-	})
-	for n := 0; n < 4 && len(candidates) > 0; n++ {
-		r := candidates[len(candidates)-1-a.Rand("admin").IntN(len(candidates))/(1+9*(n%2))] // every other one is recent
-		id := wire.PartitionID{Topic: t.ID, Partition: r.partition}
-		if position, found := site.newClient().locate(id, r); found && !slices.Contains(e.records, r) {
-			e.records = append(e.records, r)
-			_, end := site.newClient().bounds(id)
-			req.Partitions = append(req.Partitions, wire.ErasedPartition{ID: id, End: end, Records: []wire.ErasedRecord{position}})
-		}
+	e := a.startErasure(name)
+	if e != nil && a.OneIn("admin", 10) {
+		a.awaitErasure(e)
 	}
-	if len(e.records) == 0 || !a.command(site, req) {
-		return false
-	}
-	for _, r := range e.records {
-		r.dropped = true
-		for _, b := range a.backups {
-			if r.number < len(b.ledger.records) {
-				b.ledger.records[r.number].dropped = true
-			}
+	return e != nil
+}
+
+// startErasure returns nil if it has found no record, or the active site has refused.
+func (a *admin) startErasure(name string) *adminErasure {
+	site, t := a.active, a.active.image.Topic(name)
+	e := &adminErasure{id: fmt.Sprintf("20260101-000000-%06d", a.Steps%1e6), site: site, topic: name, noted: map[*cluster]string{}}
+	found, ends := a.search(t)
+	chosen := a.chooseErased(found)
+	add := func(complete bool, records []sighting) bool {
+		req := &wire.ErasureRequest{Action: wire.ErasureAdd, ID: e.id, Topics: []string{name}, Urgent: true, Complete: complete}
+		for n, end := range ends { // every partition, for what has been trimmed
+			req.Partitions = append(req.Partitions, wire.ErasedPartition{ID: wire.PartitionID{Topic: t.ID, Partition: int32(n)}, End: end})
 		}
+		for _, s := range records {
+			req.Partitions[s.id.Partition].Records = append(req.Partitions[s.id.Partition].Records, s.position)
+		}
+		return a.command(site, req)
+	}
+	// Like the command, it names the pending records before it cancels them.
+	if len(chosen) == 0 || !add(false, slices.DeleteFunc(slices.Clone(chosen), func(s sighting) bool { return !s.pending() })) {
+		return nil
+	}
+	e.records = slices.DeleteFunc(chosen, func(s sighting) bool { return s.pending() && !a.cancel(s) })
+	if !add(true, slices.DeleteFunc(slices.Clone(e.records), sighting.pending)) {
+		a.Violate("the erasure %s cannot be completed", e.id)
+	}
+	for _, s := range e.records {
+		a.ledger.records[s.number].erasing = true
+		a.drop(s.number)
 	}
 	a.erasures = append(a.erasures, e)
-	if a.OneIn("admin", 2) && !t.Config.Held() {
-		a.until(func() string { return a.checkErasure(e, site, false) })
-	}
-	return true
+	return e
 }
 
-// locate returns the position of a record, if it can be read now.
-func (cl *client) locate(id wire.PartitionID, r *owedRecord) (position wire.ErasedRecord, found bool) {
-	at := wire.FetchPartition{Topic: id.Topic, Partition: id.Partition, Offset: r.offset, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1}
-	resp := new(wire.FetchResponse)
-	cl.c.expect(cl.askLeader(id, &wire.FetchRequest{Replica: wire.NoNode, MaxBytes: 1, Partitions: []wire.FetchPartition{at}}, resp))
-	var d wire.Decoder
-	defer d.Release()
-	for b, err := range wire.Batches(resp.Partitions[0].Data) {
-		cl.c.expect(err)
-		cl.c.expect(b.Records(&d, func(stored *wire.Record) error {
-			if stored.Offset == r.offset && bytes.Equal(stored.Value, r.value()) {
-				position, found = b.Position(stored), true
+// awaitErasure lets the producers rest after a while, since their simulation costs the most.
+func (a *admin) awaitErasure(e *adminErasure) {
+	wasPaused, restAt := a.clients.paused, a.Now.Mono+5*time.Second
+	a.until(func() string {
+		a.clients.paused = wasPaused || a.Now.Mono > restAt
+		a.pass(250 * time.Millisecond)
+		return a.checkErasure(e, e.site, false)
+	})
+	a.clients.paused = wasPaused
+}
+
+// drop releases the sites and the backups from a record and its copies.
+func (a *admin) drop(number int) {
+	ledgers := []*adminLedger{a.ledger}
+	for _, b := range a.backups {
+		ledgers = append(ledgers, b.ledger)
+	}
+	for _, l := range ledgers {
+		for _, r := range l.withCopies(number) {
+			r.dropped = true
+			r.erasing = r.erasing || r.number == number && a.ledger.records[number].erasing
+		}
+	}
+}
+
+// cancel reports whether a delayed record was still pending.
+func (a *admin) cancel(s sighting) bool {
+	id, _ := s.position.Delay(s.id)
+	req := &wire.CancelDelayRequest{Session: wire.DelaySession{ID: a.active.newID(), Sequence: 1}, ID: id}
+	a.drop(s.number)
+	return a.accepted(a.active.newClient().askLeader(a.active.shardOf(coord.DelaysTopic, s.id.String()), req, new(wire.CancelDelayResponse)))
+}
+
+// chooseErased draws up to six records. It favours recent ones, aborted ones, and those with copies.
+func (a *admin) chooseErased(found []sighting) (chosen []sighting) {
+	copied := map[int]bool{}
+	for _, r := range a.ledger.records {
+		copied[r.original] = copied[r.original] || r.rejected || r.aborted || r.original != r.number
+	}
+	slices.SortFunc(found, func(x, y sighting) int { return cmp.Compare(y.number, x.number) })
+	for n := range 6 {
+		among := slices.DeleteFunc(slices.Clone(found), func(s sighting) bool {
+			return a.ledger.records[s.number].erasing || slices.Contains(chosen, s) || n%3 > 0 && !copied[s.number] && !s.pending()
+		})
+		if len(among) > 0 {
+			chosen = append(chosen, among[a.Rand("admin").IntN(len(among))/(1+9*(n%2))])
+		}
+	}
+	return chosen
+}
+
+// search returns the ledger's records that a topic of the active site has, or has dead letters of, and the ends of its partitions.
+func (a *admin) search(t *coord.Topic) (found []sighting, ends []wire.Offset) {
+	site, seen := a.active, map[int]bool{}
+	add := func(value []byte, s sighting) {
+		if r := a.ledger.find(value); r != nil && !seen[r.original] {
+			s.number, seen[r.original] = r.original, true
+			found = append(found, s)
+		}
+	}
+	for n := range int32(len(t.States)) {
+		id := wire.PartitionID{Topic: t.ID, Partition: n}
+		ends = append(ends, site.newClient().readStored(id, func(r *wire.Record, b wire.Batch) {
+			add(r.Value, sighting{id: id, position: b.Position(r)})
+		}))
+	}
+	if letters := site.image.Topic(letterTopic); letters != nil && t.Name == queueTopic {
+		site.newClient().readStored(wire.PartitionID{Topic: letters.ID}, func(r *wire.Record, _ wire.Batch) {
+			if e, sealed := handlertopic.Open(*r); sealed && int(e.Partition) < len(ends) {
+				add(e.Value, sighting{id: wire.PartitionID{Topic: t.ID, Partition: e.Partition}, position: wire.ErasedRecord{Offset: e.Offset, AppendTime: wire.NotStored, Time: e.Time}})
+			}
+		})
+	}
+	for n := int32(0); t.Name == targetTopic && int(n) < len(site.image.TopicByID(coord.DelaysTopic).States); n++ {
+		ask := func(req, resp wire.Message) error {
+			return site.newClient().askLeader(wire.PartitionID{Topic: coord.DelaysTopic, Partition: n}, req, resp)
+		}
+		site.expect(delaysearch.Each(wire.ListDelaysRequest{Shard: n, Topic: t.ID, Search: new(wire.Filter), Whole: true}, ask, func(matches []wire.DelayMatch) error {
+			for _, m := range matches {
+				add(m.Value, sighting{id: m.ID.Target, position: m.ID.Erased()})
 			}
 			return nil
 		}))
 	}
-	return position, found
+	return found, ends
 }
 
-// checkErasure returns what a site's receipt waits for. If that is nothing, it searches the site's files.
-func (a *admin) checkErasure(e *adminErasure, site *cluster, final bool) (pending string) {
-	resp := new(wire.ErasureResponse)
-	site.expect(site.newClient().ask(&wire.ErasureRequest{ID: e.id}, resp))
-	if len(resp.Erasures) == 0 || resp.Erasures[0].Records < int64(len(e.records)) { // no mirror has brought it
-		if site == e.site {
-			a.Violate("the erasure %s has the receipts %v", e.id, resp.Erasures)
-		}
-		return ""
-	}
-	var named []string
-	for _, s := range resp.Erasures[0].Statements {
-		switch {
-		case s.Subject == "copies" || strings.Contains(s.Subject, "mirror") || strings.Contains(s.Subject, "source"):
-		case s.State >= wire.ErasureHeld:
-			a.helpErasure(e)
-			return fmt.Sprintf("the erasure %s of %s is %v%s: %s: %s", e.id, e.topic.Name, s.State, a.where(site), s.Subject, s.Detail)
-		case s.State == wire.ErasureRemains:
-			named = append(named, s.Subject)
-		}
-	}
-	a.searchSite(site, e, named)
-	for _, r := range e.records {
-		r.erased = r.erased || final && site == a.active
-		for _, b := range a.backups {
-			if b.site == site && r.number < len(b.ledger.records) {
-				b.ledger.records[r.number].erased = true
-			}
-		}
-	}
-	a.Count("erasure checked" + a.where(site))
-	return ""
-}
-
-// helpErasure ends the holds on its topic, and mends the mirror.
-func (a *admin) helpErasure(e *adminErasure) {
-	for _, site := range a.sites() {
-		if inTrash(site.image, e.topic.Name) && site.image.AnyTopic(e.topic.Name).Config.Held() {
-			a.undelete(site, e.topic.Name)
-		}
-		if t := site.image.Topic(e.topic.Name); t != nil && t.Config.Held() {
-			a.alter(site, t.Name, "hold=off")
-		}
-	}
-	if a.phase == copying {
-		a.mendMirror()
-	}
-}
-
-// searchSite verifies that no disk and no tiered object has an erased record, but for the places that the receipt names. Backups are checked by restoring them.
-func (a *admin) searchSite(site *cluster, e *adminErasure, named []string) {
-	disks := []*vfs.MemFS{a.tiers[site].store}
-	for _, n := range site.nodes {
-		disks = append(disks, n.fs)
-	}
-	for i, disk := range disks {
-		disksearch.Walk(disk, func(name string, content []byte) {
-			isNamed := strings.HasPrefix(name, "/backups/") || slices.ContainsFunc(named, func(subject string) bool {
-				place, _, isQuarantine := strings.Cut(subject, " on node ")
-				return isQuarantine && strings.Contains(name, place) || strings.Contains(subject, "quarantine/") && strings.HasPrefix(name, tierDir+"/quarantine/")
-			})
-			for _, r := range e.records {
-				if !isNamed && !r.restored && bytes.Contains(content, r.value()) {
-					a.Violate("%v is erased, but %s on disk %d%s has it", r, name, i, a.where(site))
+// readStored visits the records of a partition, also aborted ones, and returns the offset after them.
+func (cl *client) readStored(id wire.PartitionID, visit func(*wire.Record, wire.Batch)) wire.Offset {
+	var d wire.Decoder
+	defer d.Release()
+	return cl.fetchStable(id, func(result *wire.FetchResult, from wire.Offset) {
+		for _, b := range cl.c.logs.splitBatches(result.Data) {
+			cl.c.expect(b.Records(&d, func(r *wire.Record) error {
+				if r.Offset >= from && !b.Control() {
+					visit(r, b)
 				}
-			}
-		})
-	}
-}
-
-func (a *admin) unconfirmedErasure() string {
-	for _, e := range a.erasures {
-		for _, site := range a.sites() {
-			if pending := a.checkErasure(e, site, true); pending != "" {
-				return pending
-			}
+				return nil
+			}))
 		}
-	}
-	return ""
+	})
 }

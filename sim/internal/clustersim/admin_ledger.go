@@ -2,6 +2,7 @@ package clustersim
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,8 +21,12 @@ type owedRecord struct {
 	partition int32
 	offset    wire.Offset   // or -1 for a record that was scheduled directly
 	ackedAt   time.Duration // or never
+	time      int64         // its own, in Unix milliseconds
+	original  int           // the number of the job of which it is a retry or a dead letter; else its own
+	aborted   bool          // its transaction does not commit
 
 	dropped  bool            // by a command
+	erasing  bool            // an erasure names it
 	erased   bool            // with a receipt, so that no reader may get it
 	restored bool            // under another name, which no erasure of its topic reaches
 	trashed  map[string]bool // the topics in the trash, whose purge would drop it
@@ -34,9 +39,21 @@ type owedRecord struct {
 }
 
 func (l *adminLedger) add(topic string, partition int32) *owedRecord {
-	r := &owedRecord{number: len(l.records), topic: topic, partition: partition, offset: -1, ackedAt: never, trashed: map[string]bool{}}
+	r := &owedRecord{number: len(l.records), original: len(l.records), topic: topic, partition: partition, offset: -1, ackedAt: never, trashed: map[string]bool{}}
 	l.records = append(l.records, r)
 	return r
+}
+
+// addCopy adds a retry or a dead letter of a job. It has a value of its own, and goes with the job's erasure.
+func (l *adminLedger) addCopy(topic string, of *owedRecord) *owedRecord {
+	r := l.add(topic, of.partition)
+	r.original, r.dropped = of.original, l.records[of.original].erasing
+	return r
+}
+
+// withCopies returns the records that have some numbers, and their copies.
+func (l *adminLedger) withCopies(numbers ...int) []*owedRecord {
+	return slices.DeleteFunc(slices.Clone(l.records), func(r *owedRecord) bool { return !slices.Contains(numbers, r.original) })
 }
 
 // find returns the record with a value, or nil.
@@ -48,6 +65,8 @@ func (l *adminLedger) find(value []byte) *owedRecord {
 }
 
 func (r *owedRecord) value() []byte { return fmt.Appendf(nil, "<owed %d>", r.number) }
+
+func (r *owedRecord) jobKey() []byte { return fmt.Append(nil, "order-", r.number%29) }
 
 func (r *owedRecord) String() string {
 	return fmt.Sprintf("record %d, which %s/%d acknowledged at %v with offset %d", r.number, r.topic, r.partition, r.ackedAt, r.offset)

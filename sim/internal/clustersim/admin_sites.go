@@ -275,7 +275,7 @@ func (a *admin) restoreTopic(site *cluster, name string) bool {
 	b, copyName := a.backups[i], fmt.Sprint("restored-", a.Steps)
 	a.runJob(site, backupapi.Request{Action: backupapi.Restore, ID: b.id, Topics: map[string]string{name: copyName}})
 	for _, r := range a.ledger.records[:len(b.ledger.records)] {
-		r.restored = r.restored || r.topic == name && !b.ledger.records[r.number].erased
+		r.restored = r.restored || (r.topic == name || r.mayBeIn(name) || r.isJob() && kindOf(name).madeByBrokers()) && !b.ledger.records[r.number].erased
 	}
 	if !b.sealed[name] {
 		a.checkWrite(site, copyName)
@@ -291,7 +291,7 @@ func (a *admin) restoreCluster(b *adminBackup) world.Report {
 	site := a.stores[b.site].newCluster(b.id)
 	site.listenForKafka()
 	heir := &admin{World: a.World, active: site, plan: a.plan, ledger: b.ledger, sealed: b.sealed, disturbed: map[string]bool{}}
-	heir.plan.distant = false
+	heir.plan.distant, heir.erasures = false, a.erasuresIn(b)
 	return site.play(func() {
 		size := 1 + 2*site.Rand("restore").IntN(2)
 		site.found(size, size)

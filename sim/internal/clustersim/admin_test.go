@@ -17,6 +17,7 @@ import (
 var (
 	adminSeeds = flag.Uint64("admin-seeds", 1, "how many seeds TestAdminSeeds runs")
 	firstAdmin = flag.Uint64("first-admin-seed", 0, "the first of those")
+	onlyErase  = flag.Bool("admin-erasing", false, "make erasures frequent in all of those")
 	adminTrace = flag.Bool("admin-trace", false, "print the events of TestAdminSeeds")
 )
 
@@ -29,7 +30,11 @@ func TestAdminSeeds(t *testing.T) {
 		if !*adminTrace {
 			trace = nil
 		}
-		r := runAdmin(seed, trace)
+		run := runAdmin
+		if *onlyErase {
+			run = runErasures
+		}
+		r := run(seed, trace)
 		if r.Violation != "" {
 			t.Errorf("%v\nrun it again with -first-admin-seed %d -admin-trace", r.Err(), seed)
 		}

@@ -22,6 +22,9 @@ func (a *admin) create(site *cluster, name string) bool {
 	if a.plan.trash {
 		settings = append(settings, "trash.period=3d")
 	}
+	if a.plan.erasing && (name == plainTopic || name == tieredTopic) {
+		settings = append(settings, "compression.type=zstd")
+	}
 	if name == delayTopic {
 		partitions = int32(len(target.States))
 	}

@@ -141,16 +141,8 @@ func (cl *client) insistAt(id wire.PartitionID, req, resp wire.Message, done fun
 
 // produceOnce makes one attempt to append a batch without a producer id.
 func (cl *client) produceOnce(id wire.PartitionID, records []wire.Record, done func(wire.ProduceResult)) {
-	c := cl.c
-	builder := wire.NewBuilder(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition})
-	for _, r := range records {
-		_, err := builder.Add(c.Now.Wall, r.Key, r.Value, r.Headers)
-		c.expect(err)
-	}
-	buf, err := builder.Build()
-	c.expect(err)
-	defer buf.Release()
-	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{slices.Clone(buf.B)}}, new(wire.ProduceResponse)
+	batch := cl.c.batchOf(wire.BuilderOptions{Topic: id.Topic, Partition: id.Partition}, records...)
+	req, resp := &wire.ProduceRequest{Acks: wire.AcksAll, TimeoutMillis: 1000, Batches: []wire.Batch{batch}}, new(wire.ProduceResponse)
 	cl.callLeader(id, req, resp, func(err error) {
 		if err != nil {
 			done(wire.ProduceResult{Code: wire.CodeOf(err), Message: err.Error()})

@@ -71,6 +71,14 @@ func (cl *client) readTopic(name string) (all []wire.Record) {
 
 // readPartition fetches the committed records as a client does, and returns the offset after them.
 func (cl *client) readPartition(id wire.PartitionID) (records []wire.Record, next wire.Offset) {
+	next = cl.fetchStable(id, func(r *wire.FetchResult, from wire.Offset) {
+		records = cl.c.logs.appendCommitted(records, r.Data, r.Aborted, from)
+	})
+	return records, next
+}
+
+// fetchStable passes each result up to the last stable offset to take, and returns the offset after them.
+func (cl *client) fetchStable(id wire.PartitionID, take func(r *wire.FetchResult, from wire.Offset)) (next wire.Offset) {
 	c := cl.c
 	_, end := cl.bounds(id)
 	for deadline := c.Now.Mono + healTime; next < end && c.Violation == ""; {
@@ -81,12 +89,13 @@ func (cl *client) readPartition(id wire.PartitionID) (records []wire.Record, nex
 		case r.Code == wire.CodeOutOfRange && r.LogStart > next:
 			next = r.LogStart
 		case r.Code == wire.CodeOK && r.Next > next:
-			records, next = c.logs.appendCommitted(records, r.Data, r.Aborted, next), r.Next
+			take(&r, next)
+			next = r.Next
 		case r.Code != wire.CodeOK && !r.Code.Retriable() || c.Now.Mono > deadline:
 			c.Violate("%s: read at offset %d: %v", c.name(id), next, r.Code)
 		default:
 			c.Run(c.Now.Mono + 100*time.Millisecond)
 		}
 	}
-	return records, next
+	return next
 }

@@ -68,9 +68,18 @@ func anyFlushSettings(c *cluster) []string {
 
 // keyedBatch encodes records whose keys are their values.
 func (c *cluster) keyedBatch(o wire.BuilderOptions, values ...[]byte) wire.Batch {
-	builder := wire.NewBuilder(o)
+	var records []wire.Record
 	for _, v := range values {
-		_, err := builder.Add(c.Now.Wall, v, v, nil)
+		records = append(records, wire.Record{Key: v, Value: v})
+	}
+	return c.batchOf(o, records...)
+}
+
+// batchOf encodes records with the present time.
+func (c *cluster) batchOf(o wire.BuilderOptions, records ...wire.Record) wire.Batch {
+	builder := wire.NewBuilder(o)
+	for _, r := range records {
+		_, err := builder.Add(c.Now.Wall, r.Key, r.Value, r.Headers)
 		c.expect(err)
 	}
 	buf, err := builder.Build()

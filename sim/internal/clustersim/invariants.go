@@ -160,6 +160,9 @@ func (inv *invariants) compareReplicas() {
 		seen := map[wire.Offset]wire.Batch{}
 		for _, n := range p.Replicas {
 			for _, b := range c.logs.readReplica(n, id) {
+				if b.BaseOffset() < c.node(n).view(id).Start { // a purge may have thinned it
+					continue
+				}
 				if other := seen[b.BaseOffset()]; other != nil && !bytes.Equal(b, other) {
 					c.Violate("%s: node %d differs from another replica at offset %d", c.name(id), n, b.BaseOffset())
 				}

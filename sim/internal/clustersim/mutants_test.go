@@ -189,6 +189,13 @@ func TestHoldMutants(t *testing.T) {
 	}, runHolds)
 }
 
+func TestErasureMutants(t *testing.T) {
+	findMutants(t, []string{
+		"erasure misses stored copies", "erasure misses delayed copies", "erasure discards other letters", "erasure leaves trimmed copies",
+		"erasure leaves delivered delays", "erasure leaves a mirror's old cuts", "mirror confirms an erasure without applying it",
+	}, runErasures)
+}
+
 func TestFailbackMutants(t *testing.T) {
 	findMutants(t, []string{"failback voids an open transaction", "group offset stays beyond a fork"}, runFailback)
 }
