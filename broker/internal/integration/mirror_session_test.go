@@ -21,7 +21,7 @@ import (
 // firstMirrorFetch starts a session at the beginning of a topic's partition 0.
 func firstMirrorFetch(topic wire.TopicID) *wire.MirrorFetchRequest {
 	at := wire.FetchPartition{Topic: topic, Epoch: wire.NoEpoch, LastEpoch: wire.NoEpoch, MaxBytes: 1 << 20}
-	return &wire.MirrorFetchRequest{Sequence: 1, MaxBytes: 1 << 20, Partitions: []wire.FetchPartition{at}}
+	return &wire.MirrorFetchRequest{Registers: true, Sequence: 1, MaxBytes: 1 << 20, Partitions: []wire.FetchPartition{at}}
 }
 
 // startMirrorSession returns a function that sends the session's next request, and reports whether it has lasted.

@@ -70,7 +70,7 @@ func (all *sourceSessions) attach(f *dataplane.Fetch, req *wire.MirrorFetchReque
 		}
 	}
 	x := all.byKey[key]
-	if x == nil || all.s.Stale() || x.rights != rights || !x.follow(image, req.Partitions, now) || x.Attach(f, req.Sequence) != nil {
+	if x == nil || all.s.Stale() || x.rights != rights || !req.Registers && mayLackRegistration(x.seen, image) || !x.follow(image, req.Partitions, now) || x.Attach(f, req.Sequence) != nil {
 		all.remove(key)
 		return 0
 	}
@@ -83,9 +83,6 @@ func (all *sourceSessions) attach(f *dataplane.Fetch, req *wire.MirrorFetchReque
 
 // follow moves x to image, and reports whether it can go on with a request for the named positions.
 func (x *sourceSession) follow(image *coord.Image, named []wire.FetchPartition, now time.Duration) bool {
-	if image.Level() != x.seen.Level() || image.TableVersion(meta.FollowersTable) != x.seen.TableVersion(meta.FollowersTable) {
-		return false // the mirror names its partitions again; see registerUnnamed
-	}
 	maps.DeleteFunc(x.changedAt, func(_ wire.TopicID, at time.Duration) bool { return now-at > replicasFollowIn })
 	for c := range image.Changes(x.seen) {
 		if c.Old == c.New && servedAlike(x.seen.TopicByID(c.ID.Topic), c.Topic) {

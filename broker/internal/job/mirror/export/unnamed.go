@@ -32,6 +32,11 @@ func (s *Source) registerUnnamed(who *admission.Caller, results []wire.FetchResu
 	}
 }
 
+// mayLackRegistration reports whether such a mirror's session must end between two images, so that it names its topics again.
+func mayLackRegistration(old, image *coord.Image) bool {
+	return image.Level() != old.Level() || image.TableVersion(meta.FollowersTable) != old.TableVersion(meta.FollowersTable)
+}
+
 func followerOp(id wire.TopicID, name string, role wire.FollowerRole, record int64, who *admission.Caller) coord.Op {
 	return coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + name, Value: append(wire.Append64([]byte{byte(role)}, record), who.Principal...)}
 }
