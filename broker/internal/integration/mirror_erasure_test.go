@@ -208,6 +208,7 @@ func TestReceiptNamesMirrorsThatWillNotConfirm(t *testing.T) {
 	f("has been deleted", func(_, b *site) { b.must(b.DeleteMirror(b.ctx, "dr")) })
 	f("deleted here", func(a, b *site) {
 		b.Kill(1)
+		time.Sleep(time.Second) // a request that is under way would register the mirror again
 		for item := range a.Broker(1).Image().Items("mirror.followers", "") {
 			_, name, _ := strings.Cut(item.Key, "/")
 			a.must(a.DeleteMirror(a.ctx, name))
