@@ -112,3 +112,14 @@ func TestReceiptNamesTheQuarantineOfADeletedTopic(t *testing.T) {
 		a.must("delete", a.active, plainTopic)
 	})
 }
+
+func TestRestoreAppliesAnErasureInAPartitionThatItLacks(t *testing.T) {
+	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
+		a.must("back up", a.active, queueTopic)
+		a.must("add partitions", a.active, queueTopic)
+		for inNew := false; !inNew && a.Violation == ""; {
+			a.pass(2 * time.Second)
+			inNew = slices.ContainsFunc(a.mustErase(queueTopic).records, func(s sighting) bool { return s.id.Partition == adminPartitions })
+		}
+	})
+}

@@ -176,6 +176,7 @@ func (d *driver) importOps(image *coord.Image, e knownErasure) (ops []coord.Op) 
 		source := d.plan.partition(p.Partition)
 		if source == nil {
 			if !known && d.wholeCluster() && slices.Contains(e.Topics, p.Topic) && d.plan.mayHaveCopiesOf(p.Topic) { // the search for copies needs the positions
+				p.Partition.Topic = 0 // it counts as deleted, also if the topic is restored with fewer partitions
 				ops, added[p.Key()] = append(ops, erased.AddOps(image, []erased.Part{p})...), true
 				h.Topics = slices.Compact(slices.Sorted(slices.Values(append(h.Topics, p.Topic))))
 			}
