@@ -123,3 +123,13 @@ func TestRestoreAppliesAnErasureInAPartitionThatItLacks(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreAppliesAnErasureToAnEarlierCopyOfAMirror(t *testing.T) {
+	adminScript(t, adminPlan{erasing: true, standby: true}, func(a *admin) {
+		a.clients.pause()
+		a.must("back up", a.standby, plainTopic)
+		a.must("delete", a.standby, plainTopic)
+		a.awaitCut()
+		a.mustErase(plainTopic)
+	})
+}

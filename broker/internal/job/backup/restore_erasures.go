@@ -49,7 +49,18 @@ func (s *Service) loadErasures(r repo.Repo, j *job, p *plan) (*planErasures, err
 	}
 	x := &planErasures{origins: copyOrigins{}, sweptOrigins: copyOrigins{}}
 	withCopies := slices.ContainsFunc(p.Topics, holdsCopies)
+	ids := map[string]wire.TopicID{}
+	for id, name := range p.names {
+		ids[name] = id
+	}
 	for _, e := range all {
+		// A mirror's copy that was deleted and copied again has the same records under another id. No other topic has their positions.
+		e.parts = slices.Clone(e.parts)
+		for i, part := range e.parts {
+			if _, inBackup := p.names[part.Partition.Topic]; !inBackup && part.Stored > 0 {
+				e.parts[i].Partition.Topic = cmp.Or(ids[part.Topic], part.Partition.Topic)
+			}
+		}
 		applies := false
 		for _, part := range e.parts {
 			name, inBackup := p.names[part.Partition.Topic]
