@@ -31,7 +31,15 @@ func deliveryOf(m *Message) Delivery {
 
 // copyDelivery also returns the memory that the copy takes.
 func copyDelivery(m *Message) (Delivery, int) {
-	buf := make([]byte, 0, len(m.Key)+len(m.Value)+handlertopic.HeaderBytes(m.Headers))
+	d := deliveryOf(m)
+	var size int
+	d.Key, d.Value, d.Headers, size = copyContent(m.Key, m.Value, m.Headers)
+	return d, size + 48*cap(d.Headers)
+}
+
+// copyContent copies a record's bytes into one allocation, whose size it also returns.
+func copyContent(key, value []byte, headers []wire.Header) (_, _ []byte, copied []wire.Header, size int) {
+	buf := make([]byte, 0, len(key)+len(value)+handlertopic.HeaderBytes(headers))
 	keep := func(b []byte) []byte {
 		if b == nil {
 			return nil
@@ -39,12 +47,11 @@ func copyDelivery(m *Message) (Delivery, int) {
 		buf = append(buf, b...)
 		return slices.Clip(buf[len(buf)-len(b):])
 	}
-	d := deliveryOf(m)
-	d.Key, d.Value, d.Headers = keep(m.Key), keep(m.Value), nil
-	for _, h := range m.Headers {
-		d.Headers = append(d.Headers, wire.Header{Key: keep(h.Key), Value: keep(h.Value)})
+	key, value = keep(key), keep(value)
+	for _, h := range headers {
+		copied = append(copied, wire.Header{Key: keep(h.Key), Value: keep(h.Value)})
 	}
-	return d, len(buf) + 48*cap(d.Headers)
+	return key, value, copied, len(buf)
 }
 
 func (d *Delivery) recordFor(to TopicPartition) Record {

@@ -30,6 +30,11 @@ type Delivery struct {
 	Attempt  int  // from 1
 	Redrives int  // how often it came back from the dead-letter topic
 	Edited   bool // a redrive has corrected Value; see RedriveOptions.Edit
+
+	// For Emit: its place in a call of a handler.
+	index  uint16
+	call   uint32
+	outbox *outbox
 }
 
 // A RetryMode says where a failed record waits.
@@ -205,21 +210,23 @@ func (h Handler) asBatch(ctx context.Context, batch []Delivery) []error {
 	return []error{h(ctx, batch[0])}
 }
 
-// attempt calls the handler and then done, however the handler ends. h must return an outcome for each record.
-func (h BatchHandler) attempt(ctx context.Context, batch []Delivery, timeout time.Duration, done func([]error)) {
+// attempt calls the handler and then done, however the handler ends. h must return an outcome for each
+// record. emitted is nil or parallel to batch, and has records only for successes.
+func (h BatchHandler) attempt(ctx context.Context, batch []Delivery, timeout time.Duration, done func(outcomes []error, emitted [][]Record)) {
 	if timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timeout)
 		defer cancel()
 	}
 	var outcomes []error
+	box := openOutbox(batch)
 	defer func() {
 		if p := recover(); p != nil {
 			outcomes = failAll(batch, fmt.Errorf("panic: %v", p))
 		} else if outcomes == nil {
 			outcomes = failAll(batch, errHandlerExited)
 		}
-		done(outcomes)
+		done(outcomes, box.close(ctx, outcomes))
 	}()
 	outcomes = h(ctx, batch)
 }

@@ -34,6 +34,8 @@ type dispatcher struct {
 	running    int
 	bytes      int
 
+	emitter *emitter
+
 	committer  handlerCommitter
 	passed     []*job // they move, or end a diversion, with the next commit
 	committing bool
@@ -55,6 +57,7 @@ func newDispatcher(ctx context.Context, h handling) (d *dispatcher, err error) {
 		return nil, err
 	}
 	d.ctx, d.stop = context.WithCancelCause(ctx)
+	d.emitter = newEmitter(c)
 	d.committer = handlerCommitter{c: c, group: o.Group, timeout: o.SessionTimeout}
 	return d, nil
 }
@@ -74,6 +77,7 @@ func (d *dispatcher) run() error {
 		}
 	}
 	d.drain(slices.Collect(maps.Keys(d.partitions)))
+	d.emitter.close()
 	close(d.calls)
 	d.tasks.Wait()
 	d.committer.close()
@@ -100,7 +104,7 @@ func (d *dispatcher) advance() {
 	for _, f := range posted {
 		f()
 	}
-	for len(d.queue) > 0 && d.running < d.o.Workers && d.ctx.Err() == nil && d.g.leased() {
+	for len(d.queue) > 0 && d.running < d.o.Workers && d.ctx.Err() == nil && d.g.leased() && !d.emitter.full() {
 		w := popFront(&d.queue)
 		w.queued = false
 		if jobs := w.take(d.o.MaxBatch, &d.o.Retry); len(jobs) > 0 && !w.owner.draining {
@@ -191,12 +195,16 @@ func (d *dispatcher) start(jobs []*job) {
 	d.running++
 	p.running++
 	call := func() {
-		d.handler.attempt(p.ctx, batch, d.o.Timeout, func(outcomes []error) {
+		d.handler.attempt(p.ctx, batch, d.o.Timeout, func(outcomes []error, emitted [][]Record) {
 			d.post(func() {
 				d.running--
 				p.running--
 				for i, j := range jobs {
-					d.attempted(j, outcomes[i])
+					if emitted != nil && emitted[i] != nil && !p.dropped {
+						d.startWrite(j, emitted[i])
+					} else {
+						d.attempted(j, outcomes[i])
+					}
 				}
 			})
 		})

@@ -21,6 +21,7 @@ type handledPartition struct {
 	ctx           context.Context  // of its handlers
 	cancel        context.CancelFunc
 	running       int
+	writing       int  // jobs whose emitted records are being stored
 	inCommit      bool // the commit in flight includes it
 	draining      bool // no further job starts
 	dropped       bool
@@ -170,7 +171,7 @@ func (d *dispatcher) lost(names []TopicPartition) {
 	notify(d.o.OnLost, names)
 }
 
-// drain waits for the running handlers of some partitions, commits and drops them.
+// drain waits for the running handlers and the writes of some partitions, commits and drops them.
 // Other partitions go on with the records they have.
 func (d *dispatcher) drain(names []TopicPartition) {
 	var partitions []*handledPartition
@@ -179,9 +180,15 @@ func (d *dispatcher) drain(names []TopicPartition) {
 			p.draining, partitions = true, append(partitions, p)
 		}
 	}
-	busy := func(p *handledPartition) bool { return p.running > 0 || p.inCommit }
+	running := func(p *handledPartition) bool { return p.running > 0 }
+	busy := func(p *handledPartition) bool { return p.running > 0 || p.writing > 0 || p.inCommit }
+	var limit *time.Timer
 	for len(partitions) > 0 && d.g.session.ctx.Err() == nil && d.commitErr == nil {
 		d.advance()
+		if limit == nil && !slices.ContainsFunc(partitions, running) {
+			limit = d.limitWrites(partitions)
+			defer limit.Stop()
+		}
 		if !slices.ContainsFunc(partitions, busy) {
 			d.commit()
 			if !slices.ContainsFunc(partitions, func(p *handledPartition) bool { return p.inCommit || p.uncommitted() }) {
@@ -208,6 +215,7 @@ func (d *dispatcher) drop(names []TopicPartition) {
 		}
 		p.draining, p.dropped = true, true
 		p.cancel()
+		p.abandonWrites()
 		delete(d.partitions, name)
 		d.g.x.Unassign(p.retry.Topic, p.retry.Partition)
 		for _, w := range []*window{&p.source, &p.retry} {

@@ -23,6 +23,7 @@ type job struct {
 
 	successor *job        // the next job with its key
 	timer     *time.Timer // while it waits for a retry
+	write     *emission   // while its emitted records are being stored
 	blocking  bool        // it holds up its window
 	finished  bool
 	diverts   bool           // its move begins a diversion

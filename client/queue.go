@@ -66,6 +66,7 @@ type queueHost struct {
 	handler BatchHandler
 	conns   *conns // to the leaders
 	member  *queueMember
+	emitter *emitter
 	stop    context.CancelCauseFunc
 	cause   error // see Trouble
 }
@@ -83,6 +84,8 @@ func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules wire.Que
 	}
 	defer c.disown(host)
 	defer host.Close()
+	host.emitter = newEmitter(c)
+	defer host.emitter.close()
 
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -125,16 +128,20 @@ func (h *queueHost) Suspect() { h.member.suspect() }
 
 func (h *queueHost) Trouble(err error) { h.c.causes.set(&h.cause, err) }
 
-func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done func([]error)) {
+func (h *queueHost) Full() bool { return h.emitter.full() }
+
+func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done func([]error, []worker.Write)) {
 	if records[0].Omitted {
-		done([]error{wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", units.FormatSize(wire.MaxBatchBytes))})
+		done([]error{wire.Errorf(wire.CodeTooLarge, "the uncompressed record exceeds %s", units.FormatSize(wire.MaxBatchBytes))}, nil)
 		return
 	}
 	batch := make([]Delivery, len(records))
 	for i := range records {
 		batch[i] = queueDelivery(&records[i])
 	}
-	h.handler.attempt(ctx, batch, 0, done) // ctx has the time-out
+	h.handler.attempt(ctx, batch, 0, func(outcomes []error, emitted [][]Record) { // ctx has the time-out
+		done(outcomes, h.emitter.writes(emitted))
+	})
 }
 
 func (h *queueHost) Failed(r *worker.Record, rules wire.QueueRules, err error) (ackType uint8, reason string) {

@@ -15,7 +15,7 @@ type Tracer interface {
 	Inject(ctx context.Context) TraceContext
 	// StartHandler is called before each attempt of a Handler, with the record's
 	// trace context. It returns the handler's context and receives its outcome.
-	// For a BatchHandler it is called for each record, and its context is not used.
+	// For a BatchHandler it is called for each record, and its context is used only for emitted records.
 	StartHandler(ctx context.Context, parent TraceContext, d Delivery) (_ context.Context, end func(error))
 }
 
@@ -94,7 +94,9 @@ func (tr tracing) handler(h Handler) Handler {
 		ctx, end := tr.tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
 		err = errHandlerExited // stays if h panics
 		defer func() { end(err) }()
-		return h(ctx, d)
+		err = h(ctx, d)
+		tr.traceEmitted(ctx, d)
+		return err
 	}
 }
 
@@ -104,9 +106,9 @@ func (tr tracing) batchHandler(h BatchHandler) BatchHandler {
 		return h
 	}
 	return func(ctx context.Context, batch []Delivery) []error {
-		ends := make([]func(error), len(batch))
+		contexts, ends := make([]context.Context, len(batch)), make([]func(error), len(batch))
 		for i, d := range batch {
-			_, ends[i] = tr.tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
+			contexts[i], ends[i] = tr.tracer.StartHandler(ctx, TraceContextOf(d.Headers), d)
 		}
 		outcomes := failAll(batch, errHandlerExited) // stays if h panics
 		defer func() {
@@ -115,6 +117,9 @@ func (tr tracing) batchHandler(h BatchHandler) BatchHandler {
 			}
 		}()
 		outcomes = h(ctx, batch)
+		for i, d := range batch {
+			tr.traceEmitted(contexts[i], d)
+		}
 		return outcomes
 	}
 }

@@ -167,7 +167,7 @@ func (s *shop) awaitTimeouts(orders []string) {
 	s.eventually(fmt.Sprint("the time-outs ", orders), func() bool {
 		pending := regexp.MustCompile(`order-\d+`).FindAllString(s.teralog("", "delay ls orders"), -1)
 		slices.Sort(pending)
-		return slices.Equal(pending, orders)
+		return slices.Equal(slices.Compact(pending), orders) // a repeated event may schedule a second one
 	})
 }
 

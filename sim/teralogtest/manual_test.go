@@ -196,6 +196,23 @@ func TestManualHandler(t *testing.T) {
 	}
 }
 
+func saveUnlessRepeat(context.Context, client.Delivery) error { return nil }
+
+func remind(ctx context.Context, d client.Delivery) error {
+	if err := saveUnlessRepeat(ctx, d); err != nil {
+		return err
+	}
+	d.Emit(client.Record{Topic: "reminders", Key: d.Key, Value: d.Value}) // also on a repeat
+	return nil
+}
+
+func TestManualEmit(t *testing.T) {
+	emitted, err := client.Handler(remind).Call(t.Context(), client.Delivery{Key: []byte("k")})
+	if err != nil || len(emitted) != 1 || string(emitted[0].Key) != "k" {
+		t.Fatalf("emitted %v, with the error %v", emitted, err)
+	}
+}
+
 func TestManualBatchHandler(t *testing.T) {
 	ctx, c := t.Context(), oneBroker(t).Client()
 	placeOrder(t, c)

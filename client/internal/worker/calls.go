@@ -34,7 +34,7 @@ func (w *worker) callsAhead() int {
 // capacity returns how many records to ask for.
 func (w *worker) capacity() int {
 	idle, ahead := w.Workers-w.calls, min(w.callsAhead()*w.MaxBatch, maxAhead)
-	if w.stopping() || idle == 0 && len(w.waiting) > ahead/2 {
+	if w.stopping() || w.backlogged() || idle == 0 && len(w.waiting) > ahead/2 {
 		return 0
 	}
 	return idle*w.MaxBatch + ahead - len(w.waiting)
@@ -45,7 +45,7 @@ func (w *worker) startJobs() {
 	for len(w.waiting) > 0 && w.dismiss(w.waiting[0]) {
 		w.waiting[0], w.waiting = nil, w.waiting[1:]
 	}
-	for w.calls < w.Workers {
+	for w.calls < w.Workers && !w.backlogged() {
 		c := w.nextCall()
 		if c == nil {
 			return
@@ -149,24 +149,28 @@ func (w *worker) serve(r runner) {
 		}
 	}()
 	for c := range r {
-		w.Host.Handle(&c.ctx, c.records, func(errs []error) {
+		w.Host.Handle(&c.ctx, c.records, func(errs []error, writes []Write) {
 			interrupted := c.ctx.cancel(nil)
 			w.post(func() {
 				w.idle = append(w.idle, r)
-				w.returned(c, errs, interrupted)
+				w.returned(c, errs, writes, interrupted)
 			})
 		})
 	}
 	exited = false
 }
 
-// returned takes the outcome of a call. errs is parallel to its jobs.
-func (w *worker) returned(c *call, errs []error, interrupted bool) {
+// returned takes the outcome of a call. errs, and writes unless it is nil, are parallel to its jobs.
+func (w *worker) returned(c *call, errs []error, writes []Write, interrupted bool) {
 	w.calls--
 	// The more it fetches ahead, the more calls it averages, since a few quick ones say little about the rest.
 	w.pace += (w.now.Sub(c.started) - w.pace) / time.Duration(max(w.callsAhead()/4, 4))
 	for i, j := range c.jobs {
-		w.attempted(j, errs[i], interrupted)
+		if writes != nil && writes[i] != nil && !j.dropped {
+			w.startWrite(j, writes[i])
+		} else {
+			w.attempted(j, errs[i], interrupted)
+		}
 	}
 }
 

@@ -28,9 +28,15 @@ func RecordOf(ctx context.Context) *Record {
 	return r
 }
 
-func (c *callContext) Deadline() (time.Time, bool) { return c.standard().Deadline() }
-func (c *callContext) Done() <-chan struct{}       { return c.standard().Done() }
-func (c *callContext) Err() error                  { return c.standard().Err() }
+func (c *callContext) Deadline() (time.Time, bool) {
+	if d, ok := c.parent.Deadline(); c.deadline.IsZero() || ok && d.Before(c.deadline) {
+		return d, ok
+	}
+	return c.deadline, true
+}
+
+func (c *callContext) Done() <-chan struct{} { return c.standard().Done() }
+func (c *callContext) Err() error            { return c.standard().Err() }
 
 func (c *callContext) Value(key any) any {
 	if key == (contextKey{}) {

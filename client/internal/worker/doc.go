@@ -6,5 +6,6 @@
 //
 //   - It asks only for what it can start soon, and gives back what it has not (calls.go).
 //   - A job outlasts its session. The next session reclaims the lock, and the handler does not run again (jobs.go).
+//   - A job whose handler has emitted records keeps its lock and its key until they are stored (writes.go).
 //   - A handler whose lock is lost is cancelled. Until it returns, its record and its key start nothing.
 package worker

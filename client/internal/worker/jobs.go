@@ -32,6 +32,7 @@ type job struct {
 	arrived          time.Time
 	renewAt, expires time.Time
 	call             *call // nil until it starts
+	write            Write // while its emitted records are being stored
 
 	held    bool // by its session
 	due     bool // it is held, and is to be acknowledged or renewed
@@ -117,12 +118,15 @@ func (w *worker) drop(j *job) {
 		w.unlocked[j.position()] = true
 		j.call.ctx.cancel(errLockLost)
 		w.Host.Failed(&j.Record, w.view.Rules, errLockLost)
+	} else if j.write != nil {
+		w.unlocked[j.position()] = true
+		j.write.Abandon()
 	}
 }
 
 // abandon is drop for a job whose outcome has not reached the broker.
 func (w *worker) abandon(j *job) {
-	if w.stopping() && j.outcome != 0 && j.outcome != wire.AckGiveBack {
+	if w.stopping() && (j.write != nil || j.outcome != 0 && j.outcome != wire.AckGiveBack) {
 		w.unacknowledged++
 	}
 	w.drop(j)
@@ -134,6 +138,8 @@ func (w *worker) checkLock(j *job) {
 		if w.now.Sub(j.expires) > w.RequestTimeout { // a new leader may have restarted the lock
 			w.abandon(j)
 		}
+	case j.write != nil:
+		w.checkWrite(j)
 	case w.now.After(j.expires):
 		w.drop(j)
 	case w.view.Rules.Renew && j.held && w.now.After(j.renewAt) && j.call != nil && w.now.Sub(j.call.started) < w.Timeout:

@@ -15,7 +15,7 @@ import (
 // An idleHost's handlers never finish by themselves.
 type idleHost struct{ Host }
 
-func (idleHost) Handle(context.Context, []Record, func([]error)) {}
+func (idleHost) Handle(context.Context, []Record, func([]error, []Write)) {}
 
 func (idleHost) Failed(*Record, wire.QueueRules, error) (uint8, string) {
 	return wire.AckRelease, ""
@@ -92,7 +92,7 @@ func TestPaceAveragesUnevenCalls(t *testing.T) {
 	for n := range 2000 {
 		w.calls++
 		took := time.Duration(n/20%2) * 4 * time.Millisecond
-		w.returned(&call{started: w.now.Add(-took)}, nil, false)
+		w.returned(&call{started: w.now.Add(-took)}, nil, nil, false)
 		if wait := time.Duration(w.callsAhead()) * 2 * time.Millisecond / 8; n > 100 && wait > maxBuffered/2 {
 			t.Fatalf("after %d calls it fetches %v ahead", n, wait)
 		}

@@ -31,8 +31,10 @@ type Host interface {
 	// Trouble reports why the worker is held up, or nil.
 	Trouble(error)
 	// Handle processes records and then calls done with an outcome for each, however the handler ends.
-	// An Omitted record comes alone.
-	Handle(ctx context.Context, records []Record, done func([]error))
+	// An Omitted record comes alone. writes is nil, or has a Write for each success that has emitted records.
+	Handle(ctx context.Context, records []Record, done func(outcomes []error, writes []Write))
+	// Full reports whether the pending writes are at their limit.
+	Full() bool
 	// Failed reports a failed attempt, and returns how to acknowledge it.
 	Failed(r *Record, rules wire.QueueRules, err error) (ackType uint8, reason string)
 }
@@ -90,10 +92,11 @@ type worker struct {
 
 	jobs           map[position]*job // whose locks it may hold
 	waiting        []*job            // to start, in order of arrival
-	unlocked       map[position]bool // of the jobs that still run, although they have lost their locks
+	unlocked       map[position]bool // of the jobs that still run or write, although they have lost their locks
 	runningKeys    map[recordKey]int
 	callKeys       map[uint64]bool // the hashes in the call that is being formed
 	calls          int             // that are running
+	writes         int             // that are pending
 	idle           []runner
 	pace           time.Duration // moving average of the calls
 	unacknowledged int           // outcomes that were given up during the stop
@@ -154,6 +157,9 @@ func (w *worker) loop() {
 		for range len(w.events) { // so that the outcomes at hand share an acknowledgement and a fetch
 			(<-w.events)()
 		}
+		if w.writes > 0 && w.now.Sub(lastWork) > w.stopWait()/2 { // the other half is for giving their jobs back
+			w.abandonWrites()
+		}
 		w.startJobs()
 		for _, s := range w.sessions {
 			w.maybeAcknowledge(s)
@@ -185,11 +191,13 @@ func (w *worker) tickInterval() time.Duration {
 
 func (w *worker) stopping() bool { return w.draining || w.ctx.Err() != nil }
 
+// stopWait is how long a stopping worker waits for writes and acknowledgements.
+func (w *worker) stopWait() time.Duration { return min(w.RequestTimeout, 10*time.Second) }
+
 // settled reports whether a stopping worker has waited long enough for the brokers.
 func (w *worker) settled(waited time.Duration) bool {
-	const maxWait = 10 * time.Second
 	if len(w.jobs) > 0 {
-		return waited > min(w.RequestTimeout, maxWait)
+		return waited > w.stopWait()
 	}
 	return len(w.sessions) == 0 || waited > longPoll+overdueAfter
 }

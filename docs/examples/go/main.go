@@ -31,13 +31,8 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer c.Close()
-	producer, err := c.NewProducer(client.ProducerOptions{})
-	if err != nil {
-		return err
-	}
-	defer producer.Close()
 
-	s := service{producer: producer, db: database(env("ORDERS_DB"))}
+	s := service{db: database(env("ORDERS_DB"))}
 	return c.Handle(ctx, client.HandlerOptions{
 		GroupOptions: client.GroupOptions{Group: "fulfilment", Topics: []string{"orders"}},
 		Workers:      8,
@@ -65,10 +60,7 @@ func env(name string) string {
 	return value
 }
 
-type service struct {
-	producer *client.Producer
-	db       database
-}
+type service struct{ db database }
 
 var (
 	orderID    = regexp.MustCompile(`^[\w-]{1,64}$`)
@@ -87,7 +79,7 @@ var transitions = map[[2]string]string{
 
 // handle adds one event to its order. The queue retries the event after an error,
 // and makes it a dead letter after a permanent one.
-func (s service) handle(ctx context.Context, d client.Delivery) error {
+func (s service) handle(_ context.Context, d client.Delivery) error {
 	id, event := string(d.Key), string(d.Value)
 	if !orderID.MatchString(id) || !knownEvent.MatchString(event) {
 		return client.Permanent(errors.New("not an order id and a known event"))
@@ -97,6 +89,8 @@ func (s service) handle(ctx context.Context, d client.Delivery) error {
 		return err
 	}
 	if slices.Contains(o.events, event) {
+		// The service may have crashed after saving the event and before its record was written.
+		emitTimeout(d, o)
 		fmt.Printf("%s: %s is a repeat\n", id, event)
 		return nil
 	}
@@ -106,50 +100,43 @@ func (s service) handle(ctx context.Context, d client.Delivery) error {
 	for i := 0; i < len(o.events); i++ {
 		name, detail, _ := strings.Cut(o.events[i], " ")
 		if next, fits := transitions[[2]string{o.state, name}]; fits {
-			if err := s.enter(ctx, d.Key, next, detail); err != nil {
-				return err
+			if next == "shipped" {
+				if err := s.ship(detail); err != nil {
+					return err
+				}
 			}
 			o.state, i = next, -1
 		}
 	}
 
-	// Saving comes last, so that a crash repeats the steps above instead of skipping them.
+	// Saving comes after shipping, so that a crash repeats that instead of skipping it.
 	if err := s.db.save(id, o); err != nil {
 		return err
 	}
+	emitTimeout(d, o)
 	fmt.Printf("%s: %s -> %s\n", id, event, o.state)
 	return nil
 }
 
-// enter does the work for an order's next state.
-func (s service) enter(ctx context.Context, order []byte, state, detail string) error {
-	switch state {
-	case "open":
-		return s.startTimeout(ctx, order, detail)
-	case "paid":
-		return s.cancelTimeout(ctx, order)
-	case "shipped":
-		return s.ship(detail)
+// emitTimeout starts or cancels the time-out of an order that has d's event. It depends only on
+// what is saved, so a repeat emits the same, unless the order has moved on since.
+//
+// It uses the delay topic rather than Producer.Schedule, because the Java and Python services
+// can cancel only what came through that topic.
+func emitTimeout(d client.Delivery, o order) {
+	event := string(d.Value)
+	created := slices.IndexFunc(o.events, func(e string) bool { return strings.HasPrefix(e, "created ") })
+	switch {
+	case o.state == "open" && event == o.events[created]:
+		d.Emit(client.Record{
+			Topic:   "orders-later",
+			Key:     d.Key,
+			Value:   []byte("timeout"),
+			Headers: []wire.Header{{Key: []byte("delay"), Value: []byte(strings.TrimPrefix(event, "created "))}},
+		})
+	case event == "paid":
+		d.Emit(client.Record{Topic: "orders-later", Key: d.Key}) // a tombstone: the key with a null value
 	}
-	return nil
-}
-
-// startTimeout uses the delay topic rather than Producer.Schedule, because the Java and
-// Python services can cancel only what came through that topic.
-func (s service) startTimeout(ctx context.Context, order []byte, delay string) error {
-	_, err := s.producer.Produce(ctx, client.Record{
-		Topic:   "orders-later",
-		Key:     order,
-		Value:   []byte("timeout"),
-		Headers: []wire.Header{{Key: []byte("delay"), Value: []byte(delay)}},
-	})
-	return err
-}
-
-// cancelTimeout writes a tombstone: the key with a null value.
-func (s service) cancelTimeout(ctx context.Context, order []byte) error {
-	_, err := s.producer.Produce(ctx, client.Record{Topic: "orders-later", Key: order})
-	return err
 }
 
 func (s service) ship(country string) error {
