@@ -65,6 +65,10 @@ func (a *admin) followHealth() (finding string) {
 				if site == a.standby && a.active.image.Topic(queueTopic) == nil { // a mirror copies no deletion
 					a.giveUpCopy(queueTopic)
 				}
+			case "delays_overdue":
+				if site == a.standby && a.active.image.Topic(queueTopic) == nil { // retries of a deleted queue, left from its time as the source
+					a.giveUpCopy(retryTopic)
+				}
 			case "purge_overdue":
 				if strings.Contains(f.Cause, "/quarantine/") || strings.HasSuffix(f.Cause, "more of this kind") { // which only an operator deletes
 					continue
