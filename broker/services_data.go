@@ -61,6 +61,7 @@ func (b *Broker) dataService() (service, error) {
 			b.data.Health(r)
 		},
 		metrics: b.data.WriteMetrics,
+		changed: b.data.Dedup.Changed,
 		run: func(ctx context.Context) {
 			mem.TrimPools(ctx, []*mem.Pool{b.server.Requests, b.server.Replies, dataplane.Buffers})
 		},

@@ -30,6 +30,8 @@ func (e *ConflictError) Unwrap() error { return wire.CodeConflict }
 // offset expected, which the first record then gets. Otherwise it returns a
 // *ConflictError. The records must be Pinned to one partition and fit one batch.
 //
+// With dedup.header, Ack.Repeat says that all of the records are repeats.
+//
 // It retries within the client's RequestTimeout, and a retry of an attempt that succeeded
 // is a success. A conflict after an attempt with an unknown outcome may be with that
 // attempt's own records, so its error wraps ErrIndefinite and is not a *ConflictError.
@@ -58,6 +60,7 @@ func (p *Producer) ProduceAt(ctx context.Context, expected wire.Offset, records 
 		return ack, failure
 	}
 	ack.Offset, ack.Time, ack.Epoch = expected, result.AppendTime, result.Epoch
+	ack.Repeat = len(result.Repeats) == len(records)
 	return ack, nil
 }
 

@@ -110,6 +110,7 @@ type Ack struct {
 	Epoch     wire.Epoch  // the leader epoch of the acknowledgement; 0 with Offset -1
 	Offset    wire.Offset // -1 with AcksNone, on failure, or if the broker no longer knows
 	Time      int64       // append time, ms since the epoch; 0 with Offset -1
+	Repeat    bool        // the topic's dedup.header has found the record stored already, and Offset stays empty
 }
 
 // A Producer sends records to any number of topics. Records of one partition are
@@ -177,7 +178,7 @@ func (p *Producer) TryProduce(ctx context.Context, r Record, done func(Ack, erro
 
 // An Outcome receives the result of rs[from:to] of a ProduceAll call, which
 // share a batch. ack belongs to the first of them; the others have consecutive
-// offsets, unless ack.Offset is -1.
+// offsets, unless ack.Offset is -1. ack.Repeat holds for all of them.
 type Outcome func(from, to int, ack Ack, err error)
 
 // ProduceAll is a cheaper equivalent of calling ProduceAsync for each record.

@@ -134,6 +134,9 @@ type TopicConfig struct {
 	IndexKeys    bool
 	IndexHeaders string // names, ascending and separated by commas; "": none
 
+	DedupHeader string // "": none
+	DedupWindow time.Duration
+
 	Tiered              bool
 	LocalRetentionBytes int64         // of one partition; 0: no limit
 	LocalRetentionAge   time.Duration // 0: no limit
@@ -181,7 +184,7 @@ var nameSettings = []string{"owner", keyDelayTarget, keyIndexHeaders, keyBacklog
 
 // topicSettings has one row per key, ascending. A bound may be moved in a later
 // version: it holds for what is asked, not for what is already stored.
-var topicSettings = sortSettings(slices.Concat(baseSettings, queueSettings), level7Settings)
+var topicSettings = sortSettings(slices.Concat(baseSettings, queueSettings), slices.Concat(level7Settings, dedupSettings))
 
 // sortSettings merges the settings of each feature level, from feature.MinLevel on.
 func sortSettings(levels ...[]TopicSetting) (all []TopicSetting) {
@@ -507,6 +510,9 @@ func parseSettings(given []wire.Setting, inherited ...wire.Setting) (TopicConfig
 	if c.MaxBatchBytes > c.SegmentBytes {
 		return c, nil, wire.Errorf(wire.CodeInvalidSetting, "max.batch.bytes=%s is above segment.bytes=%s: a batch must fit in one segment",
 			units.FormatSize(c.MaxBatchBytes), units.FormatSize(c.SegmentBytes))
+	}
+	if err := c.checkDedup(); err != nil {
+		return c, nil, err
 	}
 	return c, sorted, nil
 }

@@ -43,7 +43,7 @@ func TestSettings(t *testing.T) {
 
 	f(func(c *TopicConfig) {
 		*c = TopicConfig{Flush: FlushSync, FlushBytes: 64 << 20, FlushInterval: time.Second, SegmentBytes: 1 << 30, SegmentAge: 42 * time.Hour,
-			RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day,
+			DedupWindow: time.Hour, RetentionAge: 7 * day, MaxBatchBytes: 1 << 20, IndexInterval: 4 << 10, ProducerRetention: day,
 			MinISR: 1, MinRacks: 1, ReplicaLagTime: 5 * time.Second, TombstoneRetention: day, DirtyRatio: 0.5, MaxTimeAhead: time.Hour}
 	})
 	f(func(c *TopicConfig) { c.Flush = FlushAsync }, "flush=async")

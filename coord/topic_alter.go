@@ -34,7 +34,7 @@ func (c AlterTopic) decide(d *decision) error {
 		return err
 	}
 	requested := c.Request != wire.UUID{} // else a mirror or a recovery copies the settings
-	if err := cmp.Or(t.checkBacklog(old.Config.BacklogBytes), t.checkHold(old.Config.HoldUntil, requested, d.now)); err != nil {
+	if err := cmp.Or(t.checkBacklog(old.Config.BacklogBytes), t.checkDedupName(), t.checkHold(old.Config.HoldUntil, requested, d.now)); err != nil {
 		return err
 	}
 	if requested && t.Config.queues != old.Config.queues {

@@ -77,7 +77,7 @@ func (c CreateTopic) create(d *decision, by creator) (err error) {
 	if err := t.checkHold(0, by == byUser, d.now); err != nil {
 		return err
 	}
-	if err := cmp.Or(d.checkNameFree(c.Name), t.checkBacklog(0), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
+	if err := cmp.Or(d.checkNameFree(c.Name), t.checkBacklog(0), t.checkDedupName(), d.image.checkDelayTarget(t, int(c.Partitions)), d.checkCapacity(int(c.Partitions))); err != nil {
 		return err
 	}
 	if err := d.placeTopic(t, int(c.Partitions), int(c.Replication), c.Placement); err != nil || c.ValidateOnly {

@@ -42,8 +42,7 @@ func parseIndexHeaders(c *TopicConfig, s string) error {
 	}
 	for i, name := range names {
 		name = strings.TrimSpace(name)
-		invisible := strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
-		if name == "" || name == none || invisible || !utf8.ValidString(name) {
+		if name == none || !validHeaderName(name) {
 			return fmt.Errorf("%.40q is not the name of a header", name)
 		}
 		names[i] = name
@@ -51,6 +50,12 @@ func parseIndexHeaders(c *TopicConfig, s string) error {
 	slices.Sort(names)
 	c.IndexHeaders = strings.Join(slices.Compact(names), ",")
 	return nil
+}
+
+// validHeaderName refuses a list, and what a user cannot see.
+func validHeaderName(name string) bool {
+	invisible := strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) })
+	return name != "" && name == strings.TrimSpace(name) && !invisible && utf8.ValidString(name) && !strings.Contains(name, ",")
 }
 
 // KeyIndex returns what the topic indexes.

@@ -130,7 +130,9 @@ func (l *localLog) settleCopies() bool {
 // an outcome, or deletes a delayed record.
 // With deferred, the coordinator of a transactional batch will call FlushTxn first.
 func (l *localLog) maybeRequireFlush(b wire.Batch, deferred bool) {
-	switch producer, _, _ := b.Producer(); {
+	switch producer, _, _ := b.RestoreProducer().Producer(); {
+	case b.Count() == 0 && producer >= wire.FirstTxnProducer: // it stands for repeats, so the transaction rests on their originals
+		l.flush.Require(b.NextOffset())
 	case b.Transactional() && mem.Mutant("transaction decided before its flush"):
 	case b.Transactional() && !b.Control() && deferred:
 		l.flush.Defer(b.BaseOffset(), b.NextOffset())

@@ -22,6 +22,8 @@ type Write struct {
 	DeferFlush bool
 	// Rules adjust the checks of producer and transaction state.
 	Rules storage.Rules
+	// Repeats, if not nil, is for whoever sets Rules.Thinned to tell Done which records that lacks.
+	Repeats *[]int32
 	// MinTime is the earliest append time that the batch may get, in Unix milliseconds.
 	MinTime int64
 	// Since is when the write arrived, on the monotonic clock; 0: not known.
@@ -62,8 +64,8 @@ func (w *Write) release() {
 	}
 }
 
-// refuseAll refuses writes that were never queued.
-func refuseAll(ws []Write, err error) {
+// RefuseAll refuses writes that were never queued.
+func RefuseAll(ws []Write, err error) {
 	for _, w := range ws {
 		w.refuse(err)
 	}
@@ -84,7 +86,7 @@ func (p *Partition) Produce(ws []Write) (mine bool) {
 		bytes += int64(len(ws[i].Batch))
 	}
 	if !p.loop.inbox.push(task{writes: ws}, bytes, p.loop.config) {
-		refuseAll(ws, p.unavailable())
+		RefuseAll(ws, p.unavailable())
 		return false
 	}
 	return p.loop.signal(dueTasks)

@@ -91,6 +91,9 @@ func (wr *writer) stage(w *Write, now mem.Now) error {
 	if duplicate {
 		s.write.release()
 	} else {
+		if w.Rules.Thinned != nil {
+			w.Batch = w.Rules.Thinned
+		}
 		s.at = storage.Appended{First: wr.next, Last: wr.next + wire.Offset(w.Batch.LastOffsetDelta()), Bytes: int64(len(w.Batch))}
 		wr.next = s.at.Last + 1
 		wr.batches = appendMoving(wr.batches, w.Batch)

@@ -31,6 +31,8 @@ type Rules struct {
 	// Refusal, if not nil, is the error for a batch that would be appended, or that follows a gap
 	// in its producer's sequence. A duplicate still gets its original's result.
 	Refusal error
+	// Thinned, if not nil, is what the caller appends in place of the batch: a result of its AppendThinned.
+	Thinned wire.Batch
 }
 
 // A Conflict refuses a conditional append. It wraps wire.CodeConflict.

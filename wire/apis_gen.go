@@ -80,7 +80,7 @@ const (
 var apis = [...]apiRow{
 	APIHello:           {"Hello", 0, 0, fresh[HelloRequest], fresh[HelloResponse], 2},
 	APIMetadata:        {"Metadata", 0, 3, fresh[MetadataRequest], fresh[MetadataResponse], 40},
-	APIProduce:         {"Produce", 0, 1, fresh[ProduceRequest], fresh[ProduceResponse], 1},
+	APIProduce:         {"Produce", 0, 2, fresh[ProduceRequest], fresh[ProduceResponse], 1},
 	APIFetch:           {"Fetch", 0, 3, fresh[FetchRequest], fresh[FetchResponse], 4},
 	APIListOffsets:     {"ListOffsets", 0, 1, fresh[ListOffsetsRequest], fresh[ListOffsetsResponse], 4},
 	APIInitProducer:    {"InitProducer", 0, 0, fresh[InitProducerRequest], fresh[InitProducerResponse], 1},

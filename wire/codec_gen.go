@@ -254,12 +254,28 @@ func (*ProduceResponse) API() API { return APIProduce }
 // AppendTo implements Message.
 func (m *ProduceResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = AppendSlice(dst, m.Results, (*ProduceResult).append)
+	if v >= 2 {
+		for i := range m.Results {
+			dst = AppendCount(dst, len(m.Results[i].Repeats))
+			for j := range m.Results[i].Repeats {
+				dst = Append32(dst, m.Results[i].Repeats[j])
+			}
+		}
+	}
 	return dst
 }
 
 // Decode implements Message.
 func (m *ProduceResponse) Decode(r *Reader, v Version) {
 	m.Results = ReadSlice(r, m.Results, (*ProduceResult).least, (*ProduceResult).decode)
+	if v >= 2 {
+		for i := range m.Results {
+			m.Results[i].Repeats = Resize(m.Results[i].Repeats, r.ArrayLen(4))
+			for j := range m.Results[i].Repeats {
+				m.Results[i].Repeats[j] = r.I32()
+			}
+		}
+	}
 }
 
 func (*ProduceResult) least() int { return 35 }

@@ -89,12 +89,18 @@ func (b Batch) AppendErased(dst []byte, erased ErasedRecords) (_ []byte, removed
 		}
 		return nil
 	})
-	switch {
-	case err != nil || removed == 0:
+	if err != nil || removed == 0 {
 		return dst, 0, err
-	case removed == len(keep):
-		return b.AppendEmpty(dst, true), removed, nil
 	}
-	dst, err = b.appendSubset(dst, &d, keep, b.Attributes())
+	dst, err = b.AppendThinned(dst, &d, keep)
 	return dst, removed, err
+}
+
+// AppendThinned appends b with only the records whose entry in keep is true. d has just read all records of b
+// without error. The result keeps b's offsets, producer and sequence, and its transaction unless it is empty.
+func (b Batch) AppendThinned(dst []byte, d *Decoder, keep []bool) ([]byte, error) {
+	if !slices.Contains(keep, true) {
+		return b.AppendEmpty(dst, true), nil
+	}
+	return b.appendSubset(dst, d, keep, b.Attributes())
 }

@@ -18,7 +18,7 @@ const (
 // partition. On the wire all lengths come first, then the batches back to
 // back.
 //
-//wire:api 3 versions=0-1 memory=1
+//wire:api 3 versions=0-2 memory=1
 //wire:manual acks i8, timeoutMillis u32
 //wire:manual v1+ txnID string, conditional bool, expectedEnd i64 (only if conditional), routing []i32
 //wire:manual lengths []uvarint, the batches back to back
@@ -46,6 +46,8 @@ type ProduceRequest struct {
 }
 
 // ProduceResponse has one result per batch, in the order of the request.
+//
+//wire:since 2 Results[].Repeats
 type ProduceResponse struct {
 	Results []ProduceResult
 }
@@ -61,6 +63,8 @@ type ProduceResult struct {
 	Epoch            Epoch  // the leader's
 	RetryAfterMillis uint32 // with BUSY and QUOTA; 0: none given
 	Message          string // for people; empty with CodeOK
+	// Repeats, from version 2, lists the records that dedup.header has left out, by their index in the batch.
+	Repeats []int32
 }
 
 func (m *ProduceRequest) AppendTo(dst []byte, v Version) []byte {

@@ -91,7 +91,11 @@ func printText(w *bufio.Writer, o outcome) {
 		fmt.Fprintf(w, "%s/%d\n", o.ack.Topic, o.ack.Partition)
 		return
 	}
-	fmt.Fprintf(w, "%s/%d@%d\n", o.ack.Topic, o.ack.Partition, o.ack.Offset)
+	note := ""
+	if o.ack.Repeat {
+		note = "\trepeat"
+	}
+	fmt.Fprintf(w, "%s/%d@%d%s\n", o.ack.Topic, o.ack.Partition, o.ack.Offset, note)
 }
 
 func printJSON(w *bufio.Writer, o outcome) {
@@ -106,6 +110,9 @@ func printJSON(w *bufio.Writer, o outcome) {
 		b = fmt.Appendf(b, `,"id":"%s","deliver_at":%d`, o.delay, o.delay.Due)
 	} else {
 		b = strconv.AppendInt(append(b, `,"offset":`...), int64(o.ack.Offset), 10)
+	}
+	if o.ack.Repeat {
+		b = append(b, `,"repeat":true`...)
 	}
 	w.Write(append(b, "}\n"...))
 }

@@ -21,7 +21,8 @@ import (
 )
 
 // An application uses one topic through a client, one step at a time. A producer's steps are new,
-// init, begin, send PARTITION VALUE, commit and abort. A consumer's are assign and read VALUE.
+// init, begin, send PARTITION VALUE, commit and abort. relay VALUE... sends records whose header id is their value,
+// and set NAME VALUE changes a setting for the next producer. A consumer's are assign and read VALUE.
 type application struct {
 	*cluster
 	// step returns "ok", or the client's error after the class that its documentation gives it: "abortable" or "fatal".

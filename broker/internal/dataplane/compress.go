@@ -145,7 +145,7 @@ func (e *entry) compareOriginal(f *Fetch, refusal error, end func(storage.Append
 			Batch: stored, Acks: p.Acks, Rules: storage.Rules{Refusal: ErrOriginalUnread},
 			Deadline: p.deadline(), Since: p.began.Mono, At: &e.at, Done: end,
 		}
-		p.append(e.partition, []repl.Write{w}, nil)
+		p.append(e.topic, e.partition, []repl.Write{w}, nil)
 	}
 }
 

@@ -18,6 +18,7 @@ func (d *Plane) Health(r *health.Report) {
 	}
 	check("requests in flight", d.Memory.Used(), d.Memory.Max())
 	check("responses that clients have yet to read", d.Responses.Used(), d.Responses.Max())
+	d.Dedup.Health(r)
 	check("waiting fetches", int64(d.Delayed()), int64(d.MaxDelayed))
 	check("partitions in fetch sessions", d.watches.Used(), d.watches.Max())
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/trace"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
+	"github.com/teralog/teralog/broker/internal/dataplane/dedup"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
@@ -46,6 +47,7 @@ type Config struct {
 type Plane struct {
 	Config
 	Fetched FetchMeter
+	Dedup   *dedup.Service
 	// Responses is the memory for fetched records. Clients decide how long it stays in use,
 	// so it is separate from Memory.
 	Responses *mem.Budget
@@ -63,7 +65,7 @@ type Plane struct {
 	Tenants Tenants
 
 	// Transactional may take over a request's writes to one partition if any of
-	// them is transactional. Calls for one Stream come in order.
+	// them is transactional. It passes them on with Submit. Calls for one Stream come in order.
 	Transactional func(request *Produce, p *repl.Partition, writes []repl.Write) (taken bool)
 	// Audit receives the reads and writes of audited topics.
 	Audit Auditor
@@ -131,6 +133,7 @@ func New(c Config) *Plane {
 	d.SetCatchUpRate(c.CatchUpRate)
 	d.Responses = mem.NewBudget(max(c.Memory.Max()/2, 2*maxBufferedBytes))
 	d.reservations.budget = c.Memory
+	d.Dedup = dedup.New(dedup.Config{Replicas: c.Replicas, Log: bothTiers{d}, Image: c.Image, Memory: c.Memory, Work: c.Work, Workers: c.Parallelism, Now: c.Now})
 	d.watches = mem.NewBudget(maxWatches)
 	for _, dir := range c.Dirs {
 		d.AddDir(dir)

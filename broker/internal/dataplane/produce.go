@@ -293,7 +293,7 @@ func (p *Produce) dispatch(postpone func(rpc.Later)) {
 		e.at.First = -1
 		p.writes = append(p.writes, repl.Write{
 			Batch: p.Batches[e.index], Acks: p.Acks, Rules: rules, Deadline: deadline, Since: p.began.Mono, Body: p.retain(),
-			MinTime: p.MinTime, At: &e.at, Done: e.done,
+			MinTime: p.MinTime, At: &e.at, Repeats: &p.Results[e.index].Repeats, Done: e.done,
 		})
 		w := &p.writes[len(p.writes)-1]
 		e.fence.applyTo(w)
@@ -308,7 +308,7 @@ func (p *Produce) dispatch(postpone func(rpc.Later)) {
 		for to < len(p.entries) && p.entries[to].partition == partition {
 			to++
 		}
-		p.append(partition, p.writes[from:to:to], postpone)
+		p.append(p.entries[from].topic, partition, p.writes[from:to:to], postpone)
 	}
 	p.finishOne(nil)
 }
@@ -321,10 +321,11 @@ func (p *Produce) deadline() time.Duration {
 	return p.began.Mono + p.Timeout
 }
 
-func (p *Produce) append(partition *repl.Partition, writes []repl.Write, postpone func(rpc.Later)) {
+func (p *Produce) append(topic *coord.Topic, partition *repl.Partition, writes []repl.Write, postpone func(rpc.Later)) {
 	switch {
 	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }) &&
 		p.plane.Transactional(p, partition, writes):
+	case p.plane.Dedup.Take(topic, partition, writes):
 	case !partition.Produce(writes):
 	case postpone != nil:
 		postpone(partition)

@@ -28,6 +28,7 @@ func (d *Plane) VerifyTime() *mem.Latency { return &d.verify }
 
 // WriteMetrics writes the metrics of the data path.
 func (d *Plane) WriteMetrics(w *metrics.Writer) {
+	d.Dedup.WriteMetrics(w)
 	s := d.Stats()
 	w.Counter("teralog_produce_batches_total", "Batches produced successfully, including duplicates.", float64(s.Batches))
 	w.Counter("teralog_produce_bytes_total", "Bytes of produced batches, as stored.", float64(s.Bytes))

@@ -1,6 +1,7 @@
 package sender
 
 import (
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/mem"
@@ -37,6 +38,7 @@ type batch struct {
 	base       wire.Offset // -1: unknown
 	appendTime int64
 	epoch      wire.Epoch
+	repeats    []int32
 }
 
 type batchState uint8
@@ -85,6 +87,7 @@ func ResultError(r *wire.ProduceResult) error {
 func (b *batch) setResult(r *wire.ProduceResult) error {
 	if r.Code == wire.CodeOK && r.Base >= 0 {
 		b.base, b.appendTime, b.epoch = r.Base, r.AppendTime, r.Epoch
+		b.repeats = slices.Clone(r.Repeats)
 	}
 	return ResultError(r)
 }

@@ -45,15 +45,20 @@ func (r *callbacks) extend(n int32) {
 }
 
 // report runs the callbacks. ack is that of the first record; an offset of -1 applies to
-// all.
-func (r *callbacks) report(ack Ack, err error) {
+// all. repeats has the ascending indexes of the records that the topic had already.
+func (r *callbacks) report(ack Ack, repeats []int32, err error) {
 	at, one := int32(0), 0
 	next := func(n int32) {
 		at += n
 		if ack.Offset >= 0 {
 			ack.Offset += wire.Offset(n)
 		}
+		for len(repeats) > 0 && repeats[0] < at {
+			repeats = repeats[1:]
+		}
+		ack.Repeat = len(repeats) > 0 && repeats[0] == at
 	}
+	next(0)
 	singles := func(until int32) {
 		for at < until {
 			if done := r.singles[one]; done != nil {
@@ -66,10 +71,16 @@ func (r *callbacks) report(ack Ack, err error) {
 	for i := range r.runs {
 		u := &r.runs[i]
 		singles(u.at)
-		if u.done != nil {
-			u.done.Done(u.from, u.from+int(u.n), ack, err)
+		for end := u.at + u.n; at < end; { // each repeat is a range of its own
+			n := end - at
+			if len(repeats) > 0 {
+				n = min(max(repeats[0]-at, 1), n)
+			}
+			if from := u.from + int(at-u.at); u.done != nil {
+				u.done.Done(from, from+int(n), ack, err)
+			}
+			next(n)
 		}
-		next(u.n)
 	}
 	singles(r.records)
 }

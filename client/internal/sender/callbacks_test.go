@@ -44,7 +44,7 @@ func TestCallbacksOfEverySlice(t *testing.T) {
 			for to := from; to <= len(want); to++ {
 				part := r.slice(int32(from), int32(to))
 				reported = nil
-				part.report(Ack{Offset: 1000}, nil)
+				part.report(Ack{Offset: 1000}, nil, nil)
 				var expect []string
 				for i, w := range want[from:to] {
 					expect = append(expect, fmt.Sprint(w, "@", 1000+i))
@@ -76,13 +76,31 @@ func TestCallbacksWithoutOffset(t *testing.T) {
 	r.addRun(runFunc(func(from, to int, a Ack, err error) { note(a, err) }), 3)
 	r.extend(2)
 	r.add(callbackFunc(note))
-	r.report(Ack{Offset: -1}, ErrClosed)
+	r.report(Ack{Offset: -1}, nil, ErrClosed)
 	if want := []wire.Offset{-1, -1, -1}; !slices.Equal(reported, want) {
 		t.Fatalf("reported %v, want %v", reported, want)
 	}
 	r.reset()
-	r.report(Ack{}, nil)
+	r.report(Ack{}, nil, nil)
 	if len(reported) != 3 || r.records != 0 {
 		t.Fatalf("reported %v after a reset", reported)
+	}
+}
+
+func TestRepeatsSplitRuns(t *testing.T) {
+	var r callbacks
+	var reported []string
+	single := callbackFunc(func(a Ack, _ error) { reported = append(reported, fmt.Sprint(a.Offset, a.Repeat)) })
+	r.add(single)
+	r.addRun(runFunc(func(from, to int, a Ack, _ error) {
+		reported = append(reported, fmt.Sprint(from, to, a.Offset, a.Repeat))
+	}), 50)
+	r.extend(6)
+	r.add(single)
+	r.add(single)
+	r.report(Ack{Offset: 100}, []int32{0, 3, 4, 8}, nil)
+	want := []string{"100 true", "50 52 101 false", "52 53 103 true", "53 54 104 true", "54 56 105 false", "107 false", "108 true"}
+	if !slices.Equal(reported, want) {
+		t.Fatalf("reported %q, want %q", reported, want)
 	}
 }

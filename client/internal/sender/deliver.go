@@ -37,7 +37,7 @@ func (s *Sender) deliver() {
 			if err != nil {
 				s.noteFailure(b, err)
 			}
-			b.callbacks.report(ack, err)
+			b.callbacks.report(ack, b.repeats, err)
 			s.FailTxn(err)
 		}
 		s.mu.Lock()

@@ -49,6 +49,7 @@ type Ack struct {
 	Epoch     wire.Epoch
 	Offset    wire.Offset
 	Time      int64
+	Repeat    bool
 }
 
 // A Failure converts to client.DeliveryError.

@@ -118,7 +118,7 @@ func (req *request) finish(err error) (next *request) {
 	now := s.now()
 	for i, b := range req.batches {
 		e := err
-		b.base = -1
+		b.base, b.repeats = -1, nil
 		if e == nil && s.config.Acks != wire.AcksNone {
 			e = b.setResult(&req.resp.Results[i])
 			s.buffer.noteResult(b.queue.topic, &req.resp.Results[i])

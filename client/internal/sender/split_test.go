@@ -199,7 +199,8 @@ func TestSplitRecords(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			p.callbacks.report(p.outcome(failureCause))
+			ack, err := p.outcome(failureCause)
+			p.callbacks.report(ack, nil, err)
 		}
 		if b.cost != 0 || read != len(sizes) || !slices.IsSorted(called) || len(called) != len(sizes) {
 			t.Fatalf("cost %d left, %d records, callbacks %v", b.cost, read, called)

@@ -42,6 +42,9 @@ const (
 	// A queue can have a filter. An older leader would deliver every record.
 	QueueFilters = 7
 
+	// A topic can have dedup.header. An older leader would store repeats.
+	Deduplication = 7
+
 	// Single records can be erased. An older broker would keep them, and might send them to the others again.
 	Erasures = 7
 )

@@ -72,7 +72,7 @@ func (w *bank) start() {
 		c.faults.expendable = append(c.faults.expendable, "@delays")
 	}
 	c.faults.expendable = append(c.faults.expendable, "accounts")
-	if !runs[*shares](c) { // whose dead letters are transactions
+	if !runs[*shares](c) && !runs[*outbox](c) { // which have transactions too
 		c.faults.expendable = append(c.faults.expendable, "@transactions")
 	}
 	if w.tiered {

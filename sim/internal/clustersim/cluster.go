@@ -53,6 +53,7 @@ func workloads() []workloadKind {
 		{"rewinds", 4, newRewinds},
 		{"lookups", 8, newLookups},
 		{"shares", 8, newShares},
+		{"outbox", 5, newOutbox},
 	}
 }
 
@@ -72,6 +73,7 @@ func runs[W workload](c *cluster) bool {
 
 // frequent lists what must happen in 200 seeds.
 var frequent = []string{
+	"repeat left out", "share record filtered",
 	"append inside a single flush", "append inside a merged flush", "append inside a journal round", "flushed offset checked",
 	"file system shutdown", "shutdown of all file systems",
 	"plain Kafka batch acknowledged", "idempotent Kafka batch acknowledged",

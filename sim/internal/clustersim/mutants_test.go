@@ -72,6 +72,11 @@ var mutants = map[string][]string{
 		"delay topic taken without a claim",
 		"delay topic position not stored",
 	},
+	"outbox": {
+		"aborted record taken for an original",
+		"open record taken for an original",
+		"ids of a new leader's tail not indexed",
+	},
 	"rewinds": {
 		"group offset stays beyond a loss",
 	},

@@ -34,6 +34,19 @@ public class Steps {
             case "init" -> producer.initTransactions();
             case "begin" -> producer.beginTransaction();
             case "send" -> producer.send(new ProducerRecord<>(topic, Integer.valueOf(step[1]), null, step[2])).get();
+            case "set" -> settings.put(step[1], step[2]);
+            case "relay" -> {
+                var sent = new ArrayList<java.util.concurrent.Future<RecordMetadata>>();
+                for (var value : List.of(step).subList(1, step.length)) {
+                    var record = new ProducerRecord<>(topic, "compressible".repeat(20), value);
+                    record.headers().add("id", value.getBytes());
+                    sent.add(producer.send(record));
+                }
+                producer.flush();
+                for (var result : sent) {
+                    result.get();
+                }
+            }
             case "commit" -> producer.commitTransaction();
             case "abort" -> producer.abortTransaction();
             case "assign" -> {
@@ -43,7 +56,9 @@ public class Steps {
             }
             case "read" -> {
                 var values = new ArrayList<String>();
-                consumer.poll(Duration.ofMinutes(4)).forEach(r -> values.add(r.value()));
+                while (values.isEmpty()) { // a poll also ends when it has only passed offsets
+                    consumer.poll(Duration.ofMinutes(4)).forEach(r -> values.add(r.value()));
+                }
                 if (!values.equals(List.of(step[1]))) {
                     throw new AssertionError(values);
                 }

@@ -19,6 +19,15 @@ for line in sys.stdin:
                 producer.flush()
                 if errors[0]:
                     raise ck.KafkaException(errors[0])
+            case ["set", name, value]:
+                settings[name] = value
+            case ["relay", *values]:
+                errors = []
+                for value in values:
+                    producer.produce(topic, value, "compressible" * 20, headers={"id": value}, on_delivery=lambda e, _: errors.append(e))
+                producer.flush()
+                for error in filter(None, errors):
+                    raise ck.KafkaException(error)
             case ["commit"]:
                 producer.commit_transaction()
             case ["abort"]:

@@ -19,6 +19,7 @@ type Rules struct {
 	Offset       wire.Offset
 	Txn          int64
 	Refusal      error
+	Thinned      wire.Batch
 }
 
 // ErrConflict means that a conditional write would not get Rules.Offset.
@@ -80,8 +81,11 @@ func (p *State) Stage(b wire.Batch, at wire.Offset, now mem.Now, r Rules) (dup D
 		}
 		p.insert(x)
 	}
+	if r.Thinned != nil { // the state must be the one that a replay gives
+		b = r.Thinned
+	}
 	p.undo = append(p.undo, undoRecord{producer: x, previous: *x, created: !known, victim: victim, batch: b})
-	x.apply(b, at, now.Wall)
+	x.apply(b.RestoreProducer(), at, now.Wall)
 	return Duplicate{}, false, nil
 }
 

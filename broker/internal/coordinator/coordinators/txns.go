@@ -43,8 +43,8 @@ func newTxns(c Config, groups *group.Coordinator) *Txns {
 	})
 	x.Participant = &txn.Participant{
 		Net: n.Net(), Now: n.Now, Leader: n.Leader, Shards: l.txnShards, Coordinator: l.txnCoordinator, LossEpoch: l.lossEpoch,
-		DefersFlush: x.defersFlush,
-		Internal:    map[wire.TopicID]txn.EndFunc{},
+		DefersFlush: x.defersFlush, Submit: c.Data.Submit,
+		Internal: map[wire.TopicID]txn.EndFunc{},
 		Resolved: func(p *repl.Partition, t storage.OpenTxn, outcome wire.TxnState) {
 			c.Events.Record(events.TxnResolved, slog.String("topic", p.Topic()), slog.Int("part", int(p.ID().Partition)), slog.Int64("offset", int64(t.First)),
 				slog.Bool("committed", outcome == wire.TxnCommitted), slog.Bool("known", outcome != wire.TxnEmpty))

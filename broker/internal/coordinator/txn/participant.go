@@ -35,6 +35,8 @@ type Participant struct {
 	Coordinator func(shard int32) wire.NodeID
 	// Leader returns a partition that this broker leads.
 	Leader func(wire.PartitionID) (*repl.Partition, error)
+	// Submit passes a producer's writes on to their partition.
+	Submit func(*repl.Partition, []repl.Write)
 	// LossEpoch returns the newest leader epoch of a partition that may have begun
 	// without some committed records.
 	LossEpoch func(wire.PartitionID) wire.Epoch
@@ -109,7 +111,7 @@ func (a *Participant) Intercept(txnID string, protocol Protocol, partition *repl
 	w := pendingWrite{Producer{TxnID: txnID, Protocol: protocol}, partition, writes}
 	w.producer.ID, w.producer.Epoch, _ = writes[0].Batch.Producer()
 	if slices.ContainsFunc(writes, w.foreign) {
-		w.finish(0, errMixed)
+		a.finish(w, 0, errMixed)
 		return true
 	}
 	key := stream{w.producer.ID, partition.ID()}
@@ -119,7 +121,7 @@ func (a *Participant) Intercept(txnID string, protocol Protocol, partition *repl
 	case ahead == 0:
 		a.verifyFirst(key, w)
 	case ahead >= maxWaitingWrites:
-		w.finish(0, errVerifying)
+		a.finish(w, 0, errVerifying)
 	}
 	return true
 }
@@ -172,7 +174,7 @@ func (a *Participant) verifyFirst(key stream, first pendingWrite) {
 					write.DeferFlush, write.Epoch = req.DefersFlush && !resp.FlushEach, req.LeaderEpoch
 				}
 			}
-			w.finish(number, err)
+			a.finish(w, number, err)
 		}
 		if ok {
 			a.verifyFirst(key, w)
@@ -210,12 +212,12 @@ func (a *Participant) advance(key stream, n int) (w pendingWrite, ok bool) {
 }
 
 // finish submits the writes, or fails them with err.
-func (w pendingWrite) finish(number int64, err error) {
+func (a *Participant) finish(w pendingWrite, number int64, err error) {
 	if err == nil {
 		for i := range w.writes {
 			w.writes[i].Rules.Txn = number
 		}
-		w.partition.Submit(w.writes)
+		a.Submit(w.partition, w.writes)
 		return
 	}
 	for _, write := range w.writes {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/teralog/teralog/coord"
@@ -86,26 +87,33 @@ func (r *Replicas) Read(partition int32, from, bound wire.Offset, maxBytes int) 
 	if v == nil {
 		return nil, from, wire.CodeOffline
 	}
-	found, err := v.Log.Find(from, bound, maxBytes)
+	return AppendBatches(nil, v.Log, from, bound, maxBytes)
+}
+
+// AppendBatches is Replicas.Read for any log, which appends to dst.
+func AppendBatches(dst []byte, log *storage.View, from, bound wire.Offset, maxBytes int) ([]byte, wire.Offset, error) {
+	found, err := log.Find(from, bound, maxBytes)
 	if err != nil {
-		return nil, from, err
+		return dst, from, err
 	}
 	if found.Len == 0 {
-		return nil, from, fmt.Errorf("no batch between offsets %d and %d", from, bound)
+		return dst, from, fmt.Errorf("no batch between offsets %d and %d", from, bound)
 	}
 	defer func() { found.Done() }() // Check may replace it
 	if !found.Sound() {
 		if err := found.Check(); err != nil { // records the damage, so that it gets repaired
-			return nil, from, err
+			return dst, from, err
 		}
 	}
-	batches := make([]byte, found.Len)
-	_, err = found.R.ReadAt(batches, found.Off)
-	if err == nil && !intact(batches) { // damaged since they were checked
-		err = found.Check()
+	all := slices.Grow(dst, int(found.Len))[:len(dst)+int(found.Len)]
+	_, err = found.R.ReadAt(all[len(dst):], found.Off)
+	if err == nil && !intact(all[len(dst):]) { // damaged since they were checked
+		err = cmp.Or(found.Check(), errChanged)
 	}
-	return batches, found.Next, err
+	return all, found.Next, err
 }
+
+var errChanged = wire.Errorf(wire.CodeStorageError, "batches have changed while they were read")
 
 // ReadPart fills buf from a position in the batch that holds an offset. The caller must verify the bytes.
 // It may wait for the disk.

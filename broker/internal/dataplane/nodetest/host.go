@@ -91,7 +91,7 @@ func (h *Host) NewPlane(limits admission.Config) *dataplane.Plane {
 	limits.OnWatermark = func(bool, ...slog.Attr) {}
 	return dataplane.New(dataplane.Config{
 		Image: h.Node.Image, Resolve: h.Node.Barriers().Resolve, Partition: h.Node.Leader, Dirs: h.Dirs, Admission: admission.New(limits),
-		Memory: mem.NewBudget(64 << 20), Work: h.Work, Now: h.Now, Parallelism: 1, IOWorkers: 1, MaxDelayed: 16,
+		Replicas: h.Set, Memory: mem.NewBudget(64 << 20), Work: h.Work, Now: h.Now, Parallelism: 1, IOWorkers: 1, MaxDelayed: 16,
 		Rights: dataplane.Rights{
 			Produce: wire.OpWrite, Transact: wire.OpWrite, Fetch: wire.OpRead,
 			ListOffsets: wire.OpDescribe, Trim: wire.OpDelete,

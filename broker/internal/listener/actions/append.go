@@ -23,6 +23,7 @@ const maxAppendRecords = 10_000 // in one request
 type position struct {
 	Partition int32       `json:"partition"`
 	Offset    wire.Offset `json:"offset"`
+	Repeat    bool        `json:"repeat,omitempty"`
 	DelayID   string      `json:"delay_id,omitempty"`
 	Due       int64       `json:"due,omitempty"` // Unix milliseconds
 }
@@ -247,7 +248,7 @@ func (a *appendPlan) produce(ctx context.Context, p *client.Producer) error {
 func (a *appendPlan) stored(from, to int, ack client.Ack) {
 	for i := from; i < to; i++ {
 		if a.positions[i].Partition = ack.Partition; ack.Offset >= 0 {
-			a.positions[i].Offset = ack.Offset + wire.Offset(i-from)
+			a.positions[i].Offset, a.positions[i].Repeat = ack.Offset+wire.Offset(i-from), ack.Repeat
 		}
 	}
 }
@@ -271,7 +272,7 @@ func (a *appendPlan) schedule(ctx context.Context, p *client.Producer) error {
 	ids, err := p.ScheduleAll(ctx, delayed)
 	for i, id := range ids {
 		if id != (client.DelayID{}) {
-			a.positions[i] = position{id.Target.Partition, -1, id.String(), id.Due}
+			a.positions[i] = position{Partition: id.Target.Partition, Offset: -1, DelayID: id.String(), Due: id.Due}
 		}
 	}
 	return err

@@ -10,7 +10,8 @@ import (
 
 // CheckRepartition calls done with an error if a user's command leaves a compacted topic with records from
 // before its partitions were added, by adding them or by turning compaction on. Keys have moved then, and no
-// later value or tombstone could replace what they leave behind. outcome is the image whose topic
+// later value or tombstone could replace what they leave behind. It also refuses to add partitions to a topic
+// with dedup.header, where a key that has moved would miss its originals. outcome is the image whose topic
 // settings apply, or nil for those that follow from cmd.
 func (s *Topics) CheckRepartition(outcome *coord.Image, cmd coord.Command, done func(error)) {
 	if as, ok := cmd.(coord.As); ok {
@@ -37,7 +38,13 @@ func (s *Topics) CheckRepartition(outcome *coord.Image, cmd coord.Command, done 
 		done(nil)
 		return
 	}
-	if planned := cmp.Or(outcome, image).TopicByID(t.ID); planned == nil || !planned.Config.Cleanup.Compacts() || planned.Config.AllowsRepartition {
+	planned := cmp.Or(outcome, image).TopicByID(t.ID)
+	if planned != nil && !hasGrown && planned.Config.DedupHeader != "" && t.Config.DedupHeader != "" {
+		done(wire.Errorf(wire.CodeInvalidRequest, "topic %s has %s, and more partitions would move keys away from their earlier records, "+
+			"so that repeats of those were stored; unset it first, and set it again afterwards", t.Name, coord.KeyDedupHeader))
+		return
+	}
+	if planned == nil || !planned.Config.Cleanup.Compacts() || planned.Config.AllowsRepartition {
 		done(nil)
 		return
 	}
