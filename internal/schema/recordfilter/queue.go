@@ -28,8 +28,8 @@ const queueSyntax = "want none, or conditions on key, key.PATH, key-hex or heade
 var (
 	// queueItem matches an optional field with its operator, a quoted or plain text, and the comma after them.
 	queueItem = regexp.MustCompile(`^\s*(?:([^=~,"]+)([=~]))?\s*("(?:[^"\\]|\\.)*"|[^,"]*?)\s*(,|$)`)
-	// queueOperator matches what other syntaxes use for lists, patterns and quotes.
-	queueOperator = regexp.MustCompile(`(?i)[=~|&;*，]|\s(and|or)\s|^['‘“(\[{]`)
+	// queueOperator matches what other syntaxes use for lists, patterns, negations and quotes, and a field without its operator.
+	queueOperator = regexp.MustCompile(`[=~|&;*，<>\s]|^(['‘“(\[{!^]|header\.|key\.)|\$$`)
 )
 
 // ParseQueueFilter reads conditions that are separated by commas. A text without a field is a further
@@ -68,6 +68,8 @@ func (f *QueueFilter) add(field, text string) error {
 		return errors.New(queueSyntax + ", without spaces around the =")
 	} else if err != nil {
 		return err
+	} else if strings.ContainsAny(field[len(field)-2:], "^$*") {
+		return errors.New("the operators are = for equals and ~ for contains; there are no others")
 	}
 	switch value, quoteErr := strconv.Unquote(text); {
 	case strings.HasPrefix(text, `"`) && quoteErr != nil:

@@ -39,9 +39,9 @@ func TestQueueFilter(t *testing.T) {
 	f("header.t=a,b, header.r=eu,key~order", "cart-1;t=b;r=eu", false)
 	f(`header.city="Paris, TX"`, "k;city=Paris, TX", true)
 	f(`header.city="Paris, TX"`, "k;city=Paris", false)
-	f(`header.t=new order,"","\xe9=="`, "k;t=new order", true)
-	f(`header.t=new order,"","\xe9=="`, "k;t=", true)
-	f(`header.t=new order,"","\xe9=="`, "k;t=\xe9==", true)
+	f(`header.t="new order","","\xe9=="`, "k;t=new order", true)
+	f(`header.t="new order","","\xe9=="`, "k;t=", true)
+	f(`header.t="new order","","\xe9=="`, "k;t=\xe9==", true)
 	f("key-hex=6b,6c", "l", true)
 	f("key.tenant=a", `{"tenant":"a"}`, true)
 	f("key.tenant=a", `{"tenant":"b"}`, false)
@@ -58,9 +58,11 @@ func TestQueueFilter(t *testing.T) {
 func TestQueueFilterRefusesWhatCouldMeanOtherwise(t *testing.T) {
 	for want, settings := range map[string][]string{
 		"or conditions on key": {"", "paid", "eventType=paid", "value.total=1", "header.t=a,value=b", "header=a", "header.=a", "Header.t=a", "key =a", "offset=1"},
-		"without spaces":         {"header.t = paid", "header.t!=paid", "header.n>=3"},
+		"without spaces":       {"header.t = paid", "header.t!=paid", "header.n>=3"},
+		"no others":            {"header.t^=a", "header.t*=a"},
 		"by commas": {"header.t=a|b", "header.t=a;header.r=b", "header.t=a header.r=b", "header.t=a && key=b", "header.t=a OR b", "header.t==a",
-			"header.t=order.*", "header.t='a'", "header.t=“a”", "header.t=[a,b]", "header.t=a，b"},
+			"header.t=order.*", "header.t='a'", "header.t=“a”", "header.t=[a,b]", "header.t=a，b",
+			"header.t=!a", "key~^a", "key~a$", "header.t=a b", "header.t=a,header.r", "header.t=a,header.n>5"},
 		"is missing":  {"header.t=", "header.t=a,", "header.t=a,,b"},
 		"whole value": {`header.t="a`, `header.t=a"b"`, `header.t="a" "b"`},
 		"doubled":     {`header.t="\q"`},

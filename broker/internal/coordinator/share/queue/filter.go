@@ -48,7 +48,7 @@ func (q *Queue) dropExcluded() {
 	}
 	for i := range q.window.records {
 		r := &q.window.records[i]
-		if r.kind != state.Available || r.deliveries > 0 {
+		if r.kind != state.Available || r.deliveries > 0 || r.mayBeSeen {
 			continue
 		}
 		if b := q.Cache.find(r.offset); b != nil {
@@ -63,5 +63,5 @@ func (q *Queue) dropExcluded() {
 
 func (q *Queue) noteFiltered(offset wire.Offset) {
 	q.Counts.Filtered++
-	q.parked.uncountedBelow = max(q.parked.uncountedBelow, offset+1)
+	q.parked.noteUncounted(offset)
 }

@@ -40,23 +40,51 @@ func TestFilteredRecordsTakeNoLockAndBlockNoKey(t *testing.T) {
 func TestNewFilterSparesWhatWasHandedOut(t *testing.T) {
 	for _, failOver := range []bool{false, true} {
 		r := newRig(t, byKey)
-		r.append("a", "b", "a", "a", "a", "a", "a", "b")
-		r.expect(member(1), 9, "0 1")
+		r.append("a", "b", "a", "a", "a", "a", "a", "b", "a", "c")
+		r.expect(member(1), 9, "0 1 9")
 		r.ack(member(1), Release, 0, 0)
+		r.ack(member(1), GiveBack, 9, 9)
 		r.setFilter("header.t=2")
 		if failOver {
 			r.failOver()
 		}
-		r.expect(member(2), 9, "0:2")
+		r.expect(member(2), 9, "0:2 9")
+		r.ack(member(2), Accept, 9, 9)
 		r.pass(time.Minute)
 		r.expect(member(2), 9, "0:3") // a last delivery goes alone
 		r.expect(member(2), 9, "1:2")
 		r.ack(member(2), Accept, 0, 1)
-		for _, offset := range []wire.Offset{2, 5} {
+		for _, offset := range []wire.Offset{2, 5, 8} {
 			r.expect(member(2), 9, fmt.Sprint(offset))
 			r.ack(member(2), Accept, offset, offset)
 		}
 		r.expect(member(2), 9, "")
+	}
+}
+
+// A search for parked records passes over one under a filter, and the key is parked again. Without the filter
+// that record is found, and must not take the place of another.
+func TestParkedKeyIsNotCountedTooLow(t *testing.T) {
+	r := newRig(t, func(r *Rules) { r.ByKey, r.MaxRecords = true, 2000 })
+	keys := make([]string, 16)
+	for _, offset := range []int{0, 3, 6, 7, 9, 12, 15} {
+		keys[offset] = "a"
+	}
+	r.append(keys...)
+	for _, p := range r.take(member(1), 99)[1:] {
+		r.ack(member(1), Accept, p.Label(), p.Label())
+	}
+	all := func(uint64) bool { return true }
+	r.q.parkBlocked(all)
+	r.setFilter("header.t=0")
+	r.ack(member(1), Accept, 0, 0)
+	r.expect(member(1), 9, "3")
+	r.q.parkBlocked(all)
+	r.setFilter("none")
+	r.ack(member(1), Accept, 3, 3)
+	for _, offset := range []wire.Offset{6, 7, 9, 12, 15} {
+		r.expect(member(1), 9, fmt.Sprint(offset))
+		r.ack(member(1), Accept, offset, offset)
 	}
 }
 
@@ -76,12 +104,13 @@ func TestRandomFilters(t *testing.T) {
 		}
 		r.append(keys...)
 		unfinished, accepted, last := map[string]wire.Offset{}, map[wire.Offset]bool{}, map[string]wire.Offset{}
+		restored := map[wire.Offset]bool{} // a new leader cannot tell whether these were given back
 		work := func(releases int) (worked bool) {
 			for _, p := range r.take(member(1), 1+random.IntN(4)) {
 				offset, key := p.Label(), keys[p.Label()]
 				before, isRetry := unfinished[key]
 				previous, known := last[key]
-				matches := filter == "none" || strings.Contains(filter, fmt.Sprint(offset%3))
+				matches := restored[offset] || filter == "none" || strings.Contains(filter, fmt.Sprint(offset%3))
 				if isRetry && before != offset || !isRetry && (!matches || known && previous >= offset) {
 					t.Fatalf("seed %d: got offset %d after %d, with the filter %q", seed, offset, previous, filter)
 				}
@@ -103,6 +132,9 @@ func TestRandomFilters(t *testing.T) {
 			switch random.IntN(20) {
 			case 0:
 				r.failOver()
+				for _, tracked := range r.q.window.records {
+					restored[tracked.offset] = true
+				}
 			case 1, 2:
 				filter = filters[random.IntN(len(filters))]
 				r.setFilter(filter)

@@ -50,6 +50,7 @@ func (q *Queue) refillFrom(span []cached, now time.Duration) {
 			}
 			delivered := p.Deliveries > 0 && ref.Offset == p.From
 			if b.excludes(i) && !delivered && !mem.Mutant("filter ignored for a parked key") {
+				q.parked.noteUncounted(ref.Offset)
 				continue
 			}
 			if !q.readmit(p, ref, now) {

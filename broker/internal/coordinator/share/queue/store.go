@@ -26,7 +26,7 @@ func Restore(s state.State, rules Rules, now mem.Now) *Queue {
 	age := time.Duration(min(max(now.Age(s.SavedAt), 0), math.MaxInt32)) * time.Millisecond
 	lock := max(rules.Lock, time.Duration(s.LockMillis)*time.Millisecond)
 	for i, run := range s.Runs {
-		r := record{key: run.Key, until: now.Mono, deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true}
+		r := record{key: run.Key, until: now.Mono, deliveries: run.Deliveries, kind: run.Kind, holder: run.Holder, restored: true, mayBeSeen: true}
 		switch {
 		case i == 0 && mem.Mutant("share record skipped at load"):
 			continue

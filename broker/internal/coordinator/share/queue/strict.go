@@ -43,11 +43,7 @@ func (q *Queue) repeat(p *parkedKey) bool {
 	if !q.order.complete() || q.Len() >= q.rules.MaxRecords || q.window.at(p.Origin) != nil {
 		return false
 	}
-	r := q.window.insert(record{offset: p.Origin, key: p.Key})
-	if q.rules.Filter != nil { // which must not take it for a new record
-		r.deliveries = 1
-	}
-	q.order.chain(r)
+	q.order.chain(q.window.insert(record{offset: p.Origin, key: p.Key, mayBeSeen: true}))
 	return true
 }
 

@@ -76,6 +76,8 @@ func (t *table) add(key uint64, offset wire.Offset) *parkedKey {
 	return p
 }
 
+func (t *table) noteUncounted(offset wire.Offset) { t.uncountedBelow = max(t.uncountedBelow, offset+1) }
+
 // advance records that p has no record below an offset. Unless it is waiting, it leaves with its last one.
 func (t *table) advance(p *parkedKey, offset wire.Offset) {
 	t.touch(p)

@@ -124,6 +124,10 @@ func (q *Queue) readKeys() {
 		}
 	}
 	q.order.keyedTo = allKeyed
+	for i := range q.window.records { // only the first of a key can have been given back
+		r := &q.window.records[i]
+		r.mayBeSeen = r.mayBeSeen && !r.blocked
+	}
 }
 
 func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
@@ -224,7 +228,7 @@ func (q *Queue) scan(t *Taker, picks []Pick, now time.Duration) []Pick {
 // Start makes the locks of a result of Take run, because the records are being sent.
 func (q *Queue) Start(h state.Holder, picks []Pick, now time.Duration) {
 	q.window.eachHeld(h, picks, func(r *record, _ Pick) {
-		r.restored = false
+		r.restored, r.mayBeSeen = false, true
 		q.window.wait(r, now+q.rules.Lock)
 	})
 }

@@ -21,6 +21,7 @@ type record struct {
 	blocked    bool // an earlier record of its key is live
 	chained    bool // it counts in keyOrder.chains
 	restored   bool // its lock is from an earlier leader, which may never have sent the record, or from Resend
+	mayBeSeen  bool // a member may have had it, although it has no deliveries
 	claimed    bool // a later session of its holder has asked for it, and needs its batch
 	stalled    bool // it waits for a record of another queue, or its lock has been renewed
 	finished   bool // the next sweep removes it
