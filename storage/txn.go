@@ -31,6 +31,9 @@ type Rules struct {
 	// Refusal, if not nil, is the error for a batch that would be appended, or that follows a gap
 	// in its producer's sequence. A duplicate still gets its original's result.
 	Refusal error
+	// Unverified, if not nil, is the error for a batch that would count as a duplicate by its sequences
+	// alone, because the stored one lacks records.
+	Unverified error
 	// Thinned, if not nil, is what the caller appends in place of the batch: a result of its AppendThinned.
 	Thinned wire.Batch
 }

@@ -67,6 +67,8 @@ func TestRetryIsNoRepeat(t *testing.T) {
 		r.want("OK 2 [0 2]", r.batch(7, 2, "acc"))
 		r.want("OK 5 [0]", r.batch(7, 5, "c"))
 	}
+	r.want("SEQUENCE_REUSED -1 []", r.batch(7, 0, "xy"))
+	r.want("TIMEOUT -1 []", r.batch(7, 2, "xyz")) // the CRC of a thinned batch says nothing
 	r.want("OK 6 []", r.batch(7, 6, "d"))
 }
 

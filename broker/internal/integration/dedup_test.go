@@ -91,7 +91,7 @@ func TestRepeatNeedsTheKeyAndValue(t *testing.T) {
 				records = append(records, r)
 			}
 		}
-		for _, part := range [][]client.Record{records[:4], records[4:], records} {
+		for _, part := range [][]client.Record{slices.Repeat(records[:4], 2), records[4:], records} {
 			value(sendEvents(s.ctx, s.Client, wire.None, part))(s)
 		}
 		stored, _ := s.read("orders")

@@ -62,6 +62,9 @@ func (x *producer) check(b wire.Batch, known bool, r Rules) (original batchMeta,
 		// If a later batch was let in first, the earlier one is missing, not old.
 		overtaken := r.AnySequence && x.kept < MaxBatches
 		s, dup := x.duplicate(epoch, seq, b.LastOffsetDelta(), b.RecordsCRC())
+		if dup && s.base >= 0 && s.crc == anyCRC && r.Unverified != nil {
+			return batchMeta{}, false, r.Unverified
+		}
 		if dup && (s.base >= 0 || !overtaken) {
 			return s, true, nil
 		}

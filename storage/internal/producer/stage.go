@@ -19,6 +19,7 @@ type Rules struct {
 	Offset       wire.Offset
 	Txn          int64
 	Refusal      error
+	Unverified   error
 	Thinned      wire.Batch
 }
 

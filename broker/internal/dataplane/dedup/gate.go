@@ -122,7 +122,8 @@ func (g *gate) turn() {
 func (g *gate) plan(r *round, now mem.Now) {
 	s := scratches.Get().(*scratch)
 	defer s.release()
-	v, queue := g.Log.View(g.replica), g.peek()
+	queue := g.peek()
+	v := g.Log.View(g.replica) // not older than a write, or that could take an ended transaction for its own
 	if rule := g.ruleOf(g.replica); rule != g.index.rule {
 		g.index.reset(rule)
 	}

@@ -44,8 +44,15 @@ func appendRecords(dst []record, b wire.Batch, d *wire.Decoder, header string) (
 }
 
 func (r *record) fingerprint() fingerprint {
-	id := maphash.Bytes(seed, r.id)
-	return fingerprint{id, id ^ bits.RotateLeft64(maphash.Bytes(seed, r.key), 21) ^ bits.RotateLeft64(maphash.Bytes(seed, r.value), 42), r.delta}
+	id := hash(r.id)
+	return fingerprint{id, id ^ bits.RotateLeft64(hash(r.key), 21) ^ bits.RotateLeft64(hash(r.value), 42), r.delta}
+}
+
+func hash(field []byte) uint64 {
+	if field == nil {
+		return 0
+	}
+	return maphash.Bytes(seed, field)
 }
 
 // repeats reports whether r has the id, key and value of another. Null differs from empty.

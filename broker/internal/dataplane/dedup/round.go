@@ -19,6 +19,9 @@ const roundBytes = 1 << 20
 // errNextRound says that a write may repeat a record of its own round, which the partition could yet refuse.
 var errNextRound = errors.New("the write must wait for the next round")
 
+// errUnverified is indefinite, since a true retry looks the same once its records are aborted, erased or outside the window.
+var errUnverified = wire.Errorf(wire.CodeTimeout, "the batch has the sequences of a stored one, which lacks some of its records")
+
 // A round is the writes that a gate hands to its partition together.
 type round struct {
 	epoch    wire.Epoch
@@ -133,6 +136,9 @@ func (s *scratch) examine(w *repl.Write, n int32, o *originals) (c *check, err e
 		if m.standing == inOwnTxn {
 			w.Rules.Txn = 0 // if that transaction has ended meanwhile, the write must not open the next
 		}
+	}
+	if len(c.prints) > 0 {
+		w.Rules.Unverified = errUnverified
 	}
 	if keep != nil {
 		w.Rules.Thinned, err = w.Batch.AppendThinned(nil, &s.decoder, keep)

@@ -3,7 +3,6 @@ package dedup
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/syncmap"
 	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
@@ -61,14 +61,15 @@ type Service struct {
 	sweepAt time.Duration
 
 	gateCount atomic.Int32
-	mu        sync.RWMutex
-	gates     map[*repl.Partition]*gate
-	queues    map[*storage.Dir]*work.Queue // so that a stalled disk delays only its own replicas
+	gates     syncmap.Map // *gate by *repl.Partition; writes to other topics look here without a lock
+
+	mu     sync.Mutex                   // for additions to gates, and for queues
+	queues map[*storage.Dir]*work.Queue // so that a stalled disk delays only its own replicas
 }
 
 // New returns a service without gates.
 func New(c Config) *Service {
-	return &Service{Config: c, memory: newMemory(c.Memory), gates: map[*repl.Partition]*gate{}, queues: map[*storage.Dir]*work.Queue{}}
+	return &Service{Config: c, memory: newMemory(c.Memory), queues: map[*storage.Dir]*work.Queue{}}
 }
 
 // Changed follows the metadata. Calls must not overlap.
@@ -127,43 +128,41 @@ func (s *Service) Take(t *coord.Topic, p *repl.Partition, writes []repl.Write) b
 
 // gateOf returns nil if the replica has no gate and is not to get one.
 func (s *Service) gateOf(p *repl.Partition, create bool) *gate {
-	s.mu.RLock()
-	g := s.gates[p]
-	s.mu.RUnlock()
-	if g != nil || !create {
-		return g
+	if g, found := s.gates.Load(p); found {
+		return g.(*gate)
+	} else if !create {
+		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.gates[p] == nil {
-		if s.queues[p.Dir()] == nil {
-			s.queues[p.Dir()] = s.Work.NewDetachedQueue("a check for repeats", s.Workers, 1)
-		}
-		empty := table{memory: s.memory}
-		g = &gate{Service: s, replica: p, index: index{log: s.Log, replica: p, byID: empty, byContent: empty}}
-		g.task = s.queues[p.Dir()].NewTask(g.turn)
-		s.gates[p] = g
-		s.gateCount.Add(1)
+	if g := s.gateOf(p, false); g != nil {
+		return g
 	}
-	return s.gates[p]
+	if s.queues[p.Dir()] == nil {
+		s.queues[p.Dir()] = s.Work.NewDetachedQueue("a check for repeats", s.Workers, 1)
+	}
+	empty := table{memory: s.memory}
+	g := &gate{Service: s, replica: p, index: index{log: s.Log, replica: p, byID: empty, byContent: empty}}
+	g.task = s.queues[p.Dir()].NewTask(g.turn)
+	s.gateCount.Add(1)
+	s.gates.Store(p, g)
+	return g
 }
 
 func (s *Service) remove(g *gate) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.gates[g.replica] == g {
-		delete(s.gates, g.replica)
-		s.gateCount.Add(-1)
-	}
+	s.gates.Delete(g.replica)
+	s.gateCount.Add(-1)
 }
 
-func (s *Service) sortedGates() []*gate {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return slices.SortedFunc(maps.Values(s.gates), func(a, b *gate) int {
+func (s *Service) sortedGates() (all []*gate) {
+	for _, g := range s.gates.Range {
+		all = append(all, g.(*gate))
+	}
+	slices.SortFunc(all, func(a, b *gate) int {
 		x, y := a.replica.ID(), b.replica.ID()
 		return cmp.Or(cmp.Compare(x.Topic, y.Topic), cmp.Compare(x.Partition, y.Partition))
 	})
+	return all
 }
 
 // Health reports the replicas whose index does not keep up.
