@@ -201,6 +201,33 @@ func TestExpectedPartitions(t *testing.T) {
 	r.wantOutcomes(b, true, true)
 }
 
+func TestExpectedPartitionsOfEarlierTransactions(t *testing.T) {
+	r := newRig(t)
+	sibling := wire.PartitionID{Topic: a.Topic, Partition: a.Partition + 7}
+	p := r.claim(V2)
+	for _, id := range []wire.PartitionID{sibling, a} {
+		r.add(p, ok, id)
+		p = r.end(p, true, ok)
+	}
+	r.add(p, ok, a)
+	r.Hold()
+	r.add(p, ok, sibling) // without a write
+	r.Elect()
+	r.end(p, true, ok)
+	r.wantOutcomes(sibling, true, true)
+}
+
+func TestExpectForgetsOtherTopicsAndStaysSmall(t *testing.T) {
+	var expected []wire.PartitionID
+	for n := range int32(200) {
+		used := wire.PartitionID{Topic: wire.FirstUserTopic + wire.TopicID(n/90), Partition: n}
+		expected = expect([]wire.PartitionID{used}, expected)
+		if len(expected) > maxGuessed || expected[0].Topic != used.Topic || !slices.Contains(expected, used) {
+			t.Fatalf("after %v, it expects %v", used, expected)
+		}
+	}
+}
+
 func TestTimeoutAndExpiry(t *testing.T) {
 	r := newRig(t)
 	p := r.claim(V2)

@@ -36,8 +36,8 @@ type entry struct {
 	parked  []parked          // requests that wait for completion
 	joining []func(error)     // requests that wait for added partitions to be saved
 
-	// expected holds the partitions of the previous transaction, if this one follows
-	// it at once. They are saved as part of it from the start, so that joining them
+	// expected holds partitions of the previous transactions, if this one follows
+	// them at once. They are saved as part of it from the start, so that joining them
 	// needs no further write. Only a successor sends markers to those left unused.
 	expected []wire.PartitionID
 

@@ -21,6 +21,7 @@ const (
 	// first record has done that. A successor that misses it repeats the markers.
 	completionPause = 100 * time.Millisecond
 	maxExpected     = 256 // partitions
+	maxGuessed      = 32  // likewise, if the last transaction has not used them all
 )
 
 // A round is one attempt to give every remaining partition its marker, or to have it flushed.
@@ -37,9 +38,10 @@ func (m *machine) decide(e *entry, why cause) { m.decideIn(e.protocol, e, why) }
 // decideIn is decide for a transaction that may end in another protocol than it began in.
 func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	e.timer.Stop()
+	earlier := e.expected
 	e.expected, e.unflushed, e.inherited = nil, nil, false
 	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
-		e.expected = slices.Clone(e.partitions)
+		e.expected = expect(e.partitions, earlier)
 	}
 	if why == committed {
 		m.ties.note(m.shard, e.tiedTopics(m.c.config.DelayTarget))
@@ -60,6 +62,18 @@ func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	for _, request := range e.endPreparation() {
 		request.retry() // it learns the outcome
 	}
+}
+
+// expect returns the partitions that the next transaction is likely to join: those just used, and
+// earlier ones of the same topics, since other keys go to other partitions. It may change earlier.
+func expect(used, earlier []wire.PartitionID) []wire.PartitionID {
+	earlier = slices.DeleteFunc(earlier, func(id wire.PartitionID) bool {
+		return internal(id) || !slices.ContainsFunc(used, func(u wire.PartitionID) bool { return u.Topic == id.Topic })
+	})
+	if all := union(used, earlier); len(all) <= maxGuessed {
+		used = all
+	}
+	return slices.Clone(used)
 }
 
 func (m *machine) sendMarkers(e *entry) {
