@@ -43,7 +43,7 @@ func (d bothTiers) FindAppendTime(p *repl.Partition, v *repl.View, wall int64, b
 
 // Submit is Partition.Submit for writes that Transactional has taken.
 func (d *Plane) Submit(p *repl.Partition, writes []repl.Write) {
-	if !d.Dedup.Take(d.Image().TopicByID(p.ID().Topic), p, writes) {
+	if !d.Dedup.Take(d.Image().TopicByID(p.ID().Topic), p, writes, nil) {
 		p.Submit(writes)
 	}
 }

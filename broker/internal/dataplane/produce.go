@@ -325,7 +325,7 @@ func (p *Produce) append(topic *coord.Topic, partition *repl.Partition, writes [
 	switch {
 	case p.plane.Transactional != nil && slices.ContainsFunc(writes, func(w repl.Write) bool { return w.Batch.Transactional() }) &&
 		p.plane.Transactional(p, partition, writes):
-	case p.plane.Dedup.Take(topic, partition, writes):
+	case p.plane.Dedup.Take(topic, partition, writes, postpone):
 	case !partition.Produce(writes):
 	case postpone != nil:
 		postpone(partition)

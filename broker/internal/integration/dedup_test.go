@@ -114,6 +114,34 @@ func TestWindowEndsByAppendTime(t *testing.T) {
 	})
 }
 
+func TestWrongClockDoesNotShortenTheWindow(t *testing.T) {
+	for _, brokers := range []int{1, 3} {
+		for _, everywhere := range []bool{false, true} {
+			var clock wrongClock
+			option := clock.option
+			if everywhere {
+				option = clock.everywhere
+			}
+			withOutbox(t, brokers, func(s *site) {
+				s.set("orders", "dedup.window", "1h")
+				s.set("orders", "time.type", "append")
+				s.relay("a", "")
+				sent := "a"
+				for i, skew := range []time.Duration{eightDays, -eightDays, 0} {
+					clock.set(skew)
+					time.Sleep(12 * time.Second)
+					word := "bcd"[i : i+1]
+					s.relay(sent+" "+word, sent)
+					sent += " " + word
+					s.Kill(1)
+					s.Restart()
+					s.relay(sent, sent)
+				}
+			}, option)
+		}
+	}
+}
+
 func TestOriginalsInTransactions(t *testing.T) {
 	withOutbox(t, 1, func(s *site) {
 		begin := func(name, words, repeats string) *client.TxnProducer {

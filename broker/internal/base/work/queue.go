@@ -101,6 +101,16 @@ func (t *Task) Wake() {
 	}
 }
 
+// TryRun runs f on the caller's goroutine in place of a run, unless one is due or in progress.
+func (t *Task) TryRun(f func()) bool {
+	if !t.wakes.CompareAndSwap(0, 1) {
+		return false
+	}
+	defer t.finish(1)
+	f()
+	return true
+}
+
 // WakeAt wakes the task at a monotonic time, replacing any earlier WakeAt.
 func (t *Task) WakeAt(mono time.Duration) { t.queue.set.wheel.Set(&t.timer, mono) }
 

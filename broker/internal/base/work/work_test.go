@@ -63,6 +63,24 @@ func TestWakeDuringRun(t *testing.T) {
 	})
 }
 
+func TestTryRunExcludesOtherRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSet(new(mem.Now))
+		go s.Run(t.Context())
+		var runs atomic.Int32
+		task := s.NewQueue("q", 4, 1).NewTask(func() { runs.Add(1) })
+		ran := task.TryRun(func() {
+			task.Wake()
+			if synctest.Wait(); runs.Load() != 0 || task.TryRun(func() {}) {
+				t.Error("two runs overlap")
+			}
+		})
+		if synctest.Wait(); !ran || runs.Load() != 1 {
+			t.Errorf("TryRun returned %v, and %d runs followed", ran, runs.Load())
+		}
+	})
+}
+
 func TestPeriodicJobsShareWakeUps(t *testing.T) {
 	var now mem.Now
 	s := newSet(&now)

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -35,7 +36,8 @@ type pendingRead interface {
 }
 
 // A gate keeps one replica's index up to date and, on the leader, checks its writes in their order.
-// It works in turns, on one goroutine at a time.
+// It works in turns, on one goroutine at a time. A producer's connection may take a quick turn, which
+// leaves all reading and decompressing to a worker. Its partitions then still share an fsync and a fetch.
 type gate struct {
 	*Service
 	replica *repl.Partition
@@ -63,8 +65,8 @@ type trouble struct {
 	since time.Duration
 }
 
-// enqueue takes the writes, unless the gate is closed.
-func (g *gate) enqueue(writes []repl.Write) bool {
+// enqueue takes the writes, unless the gate is closed. See Service.Take for enter.
+func (g *gate) enqueue(writes []repl.Write, enter func(rpc.Later)) bool {
 	now := g.Now().Mono
 	g.mu.Lock()
 	closed, full := g.closed, len(g.queue) >= maxQueued || g.queuedBytes >= maxQueuedBytes
@@ -76,7 +78,7 @@ func (g *gate) enqueue(writes []repl.Write) bool {
 	case closed:
 	case full:
 		repl.RefuseAll(writes, errQueueFull)
-	default:
+	case enter == nil || !g.task.TryRun(func() { g.turn(enter) }):
 		g.task.Wake()
 	}
 	return !closed
@@ -98,11 +100,12 @@ func (g *gate) dequeue(n int) {
 	g.queue = slices.Delete(g.queue, 0, n)
 }
 
-func (g *gate) turn() {
+// turn is a quick one unless enter is nil.
+func (g *gate) turn(enter func(rpc.Later)) {
 	if g.closed || g.round != nil && g.round.unplaced.Load() > 0 {
 		return
 	}
-	next, now := new(round), g.Now()
+	next, now := &round{quick: enter != nil}, g.Now()
 	if !g.Work.Guard("a check for repeats", func() { g.plan(next, now) }) {
 		g.index.reset(g.index.rule)
 		g.round, next = nil, new(round)
@@ -112,7 +115,7 @@ func (g *gate) turn() {
 	}
 	if len(next.writes) > 0 {
 		g.dequeue(len(next.writes))
-		g.submit(next)
+		g.submit(next, enter)
 	} else if g.index.header == "" {
 		g.maybeClose()
 	}
@@ -135,6 +138,10 @@ func (g *gate) plan(r *round, now mem.Now) {
 		return
 	}
 	stalled := v.Err
+	if stalled == nil && r.quick && g.index.hasWork(v, now) {
+		g.task.Wake()
+		return
+	}
 	if stalled == nil {
 		stalled = g.index.catchUp(v, s, now)
 		g.noteTrouble(stalled, now)
@@ -143,7 +150,7 @@ func (g *gate) plan(r *round, now mem.Now) {
 		stalled = errNotLeader
 	}
 	r.epoch = v.Epoch
-	o := originals{index: &g.index, view: v, now: now, decoder: wire.Decoder{MaxRecords: wire.MaxRecordsBytes}}
+	o := originals{index: &g.index, view: v, now: now, quick: r.quick, decoder: wire.Decoder{MaxRecords: wire.MaxRecordsBytes}}
 	defer o.decoder.Release()
 	for bytes := 0; len(r.writes) < len(queue) && bytes < roundBytes; {
 		w, since := queue[len(r.writes)].Write, queue[len(r.writes)].since
@@ -152,7 +159,10 @@ func (g *gate) plan(r *round, now mem.Now) {
 		if err == nil {
 			c, err = g.check(&w, r, s, &o)
 		}
-		if err == errNextRound {
+		if err == errNeedsWorker {
+			g.task.Wake()
+		}
+		if err == errNextRound || err == errNeedsWorker {
 			return
 		}
 		if g.awaits(err) && now.Mono < since+maxHold {
@@ -181,6 +191,9 @@ func (g *gate) check(w *repl.Write, r *round, s *scratch, o *originals) (*check,
 	}
 	if !examines(w) {
 		return nil, nil
+	}
+	if r.quick && (w.Batch.Codec() != wire.None || len(w.Batch) > roundBytes) {
+		return nil, errNeedsWorker
 	}
 	return s.examine(w, int32(len(r.writes)), o)
 }
@@ -215,14 +228,18 @@ func (r *round) add(w repl.Write, c *check, refusal error) {
 	r.writes, r.checks = append(r.writes, w), append(r.checks, c)
 }
 
-// submit hands a round to the partition, and has the gate woken when that has placed or refused every write.
-func (g *gate) submit(r *round) {
+// submit hands a round to the partition, and has the gate woken for the next when that has placed or refused every write.
+func (g *gate) submit(r *round, enter func(rpc.Later)) {
 	g.round = r
 	r.unplaced.Store(int32(len(r.writes)))
 	for i := range r.writes {
 		g.observe(&r.writes[i], r, r.checks[i])
 	}
-	if g.replica.Produce(r.writes) {
+	switch {
+	case !g.replica.Produce(r.writes):
+	case enter != nil:
+		enter(g.replica)
+	default:
 		g.replica.Enter(false)
 		g.replica.Leave()
 	}
@@ -236,7 +253,7 @@ func (g *gate) observe(w *repl.Write, r *round, c *check) {
 	at, placed, done, repeats := w.At, w.Placed, w.Done, w.Repeats
 	end := func() {
 		if !c.ended {
-			if c.ended = true; r.unplaced.Add(-1) == 0 {
+			if c.ended = true; r.unplaced.Add(-1) == 0 && len(g.peek()) > 0 {
 				g.task.Wake()
 			}
 		}

@@ -109,6 +109,11 @@ func (x *index) expire(now mem.Now) {
 	x.byContent.expire(floor)
 }
 
+// hasWork reports whether catchUp may have to read the log or to go through the tables.
+func (x *index) hasWork(v *repl.View, now mem.Now) bool {
+	return !x.started || !v.Leading || x.term != v.Epoch || x.next != v.End || x.lost(v) || x.expires(now)
+}
+
 // catchUp takes a step towards the end of a leader's log, or the high watermark of a follower's.
 // It returns errBehind if it needs another.
 func (x *index) catchUp(v *repl.View, scratch *scratch, now mem.Now) error {
@@ -144,8 +149,7 @@ func (x *index) catchUp(v *repl.View, scratch *scratch, now mem.Now) error {
 // undoTruncated goes back to where the log may have other records than the index has seen.
 // The tables keep the old ones, which are only wrong candidates.
 func (x *index) undoTruncated(v *repl.View) {
-	lost := x.settled > v.End || x.settled > v.Log.Start() && v.Log.EpochBefore(x.settled) != x.settledEpoch
-	if x.started && lost {
+	if x.started && x.lost(v) {
 		x.reset(x.rule)
 	}
 	if v.Epoch != x.term && !mem.Mutant("ids of a new leader's tail not indexed") {
@@ -155,6 +159,11 @@ func (x *index) undoTruncated(v *repl.View) {
 		}
 	}
 	x.term = v.Epoch
+}
+
+// lost reports whether the log no longer has records that were committed.
+func (x *index) lost(v *repl.View) bool {
+	return x.settled > v.End || x.settled > v.Log.Start() && v.Log.EpochBefore(x.settled) != x.settledEpoch
 }
 
 func (x *index) settle(v *repl.View) {

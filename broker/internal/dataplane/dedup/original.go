@@ -32,6 +32,7 @@ type originals struct {
 	index *index
 	view  *repl.View
 	now   mem.Now
+	quick bool // it may not read
 
 	batch   wire.Batch // nil before the first read
 	aborted []wire.AbortedTxn
@@ -43,6 +44,9 @@ type originals struct {
 func (o *originals) find(offset wire.Offset) (*record, error) {
 	if offset < o.view.Start || offset >= o.view.End {
 		return nil, nil
+	}
+	if o.quick {
+		return nil, errNeedsWorker
 	}
 	if o.batch == nil || offset < o.batch.BaseOffset() || offset >= o.batch.NextOffset() {
 		if err := o.read(offset); err != nil || o.batch == nil {

@@ -19,11 +19,15 @@ const roundBytes = 1 << 20
 // errNextRound says that a write may repeat a record of its own round, which the partition could yet refuse.
 var errNextRound = errors.New("the write must wait for the next round")
 
+// errNeedsWorker says that a quick turn cannot check a write.
+var errNeedsWorker = errors.New("the write must wait for a worker")
+
 // errUnverified is indefinite, since a true retry looks the same once its records are aborted, erased or outside the window.
 var errUnverified = wire.Errorf(wire.CodeTimeout, "the batch has the sequences of a stored one, which lacks some of its records")
 
 // A round is the writes that a gate hands to its partition together.
 type round struct {
+	quick    bool // it is planned in a quick turn
 	epoch    wire.Epoch
 	writes   []repl.Write
 	checks   []*check     // parallel to writes

@@ -17,6 +17,7 @@ import (
 	"github.com/teralog/teralog/repl"
 	"github.com/teralog/teralog/storage"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -113,14 +114,15 @@ func (s *Service) ruleOf(p *repl.Partition) rule {
 }
 
 // Take takes over writes as Partition.Submit would, if their topic has dedup.header or earlier writes are still
-// being checked. t may be nil.
-func (s *Service) Take(t *coord.Topic, p *repl.Partition, writes []repl.Write) bool {
+// being checked. t may be nil. Unless enter is nil, Take may check them at once, without waiting for
+// anything, and pass enter the partition whose event loop the caller then owns; see Partition.Produce.
+func (s *Service) Take(t *coord.Topic, p *repl.Partition, writes []repl.Write, enter func(rpc.Later)) bool {
 	enabled := t != nil && t.Config.DedupHeader != ""
 	if !enabled && s.gateCount.Load() == 0 {
 		return false
 	}
 	for {
-		if g := s.gateOf(p, enabled); g == nil || g.enqueue(writes) {
+		if g := s.gateOf(p, enabled); g == nil || g.enqueue(writes, enter) {
 			return g != nil
 		}
 	}
@@ -143,7 +145,7 @@ func (s *Service) gateOf(p *repl.Partition, create bool) *gate {
 	}
 	empty := table{memory: s.memory}
 	g := &gate{Service: s, replica: p, index: index{log: s.Log, replica: p, byID: empty, byContent: empty}}
-	g.task = s.queues[p.Dir()].NewTask(g.turn)
+	g.task = s.queues[p.Dir()].NewTask(func() { g.turn(nil) })
 	s.gateCount.Add(1)
 	s.gates.Store(p, g)
 	return g
