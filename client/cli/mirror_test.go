@@ -98,9 +98,13 @@ func TestCutOfAPromotedMirror(t *testing.T) {
 
 func TestDrillManual(t *testing.T) {
 	testenv.Medium(t)
-	page, err := os.ReadFile("../../docs/recover/drills.md")
+	page, err := os.ReadFile("../../docs/recover/promotion.md")
 	if err != nil {
 		t.Fatal(err)
+	}
+	_, drills, ok := strings.Cut(string(page), "\n## Drills\n")
+	if !ok {
+		t.Fatal("the page has no section Drills")
 	}
 	s := newShell(t)
 	source := os.Getenv("TERALOG_SERVERS")
@@ -111,10 +115,10 @@ func TestDrillManual(t *testing.T) {
 	s.await("mirror status dr -o json", `"source_end": 1`) // a mirror without topics has no lag either
 	for range 2 {
 		s.await("mirror status dr -o json", `"lag_records": 0`)
-		for line := range strings.SplitSeq(strings.ReplaceAll(string(page), "east1:7400", source), "\n") {
+		for line := range strings.SplitSeq(strings.ReplaceAll(drills, "east1:7400", source), "\n") {
 			command, ok := strings.CutPrefix(line, "teralog ")
 			switch {
-			case line == "## End the drill":
+			case line == "### End the drill":
 				s.run("produce orders", "drill\n")
 			case command == "mirror status dr":
 				s.await(command+" -o json", `"source_end": 1`)

@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// TestOrderServiceChangesSites takes the tutorial's service through drills.md and promotion.md.
+// TestOrderServiceChangesSites takes the tutorial's service through promotion.md.
 // With TERALOG_RELEASE, east runs that binary, so that mirrors copy from it and to it.
 func TestOrderServiceChangesSites(t *testing.T) {
 	require(t, "bash")
