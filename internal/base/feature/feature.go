@@ -42,9 +42,6 @@ const (
 	// A queue can have a filter. An older leader would deliver every record.
 	QueueFilters = 7
 
-	// A queue's state can have a grant. An older leader would give its records to a second worker.
-	QueueGrants = 7
-
 	// A topic can have dedup.header. An older leader would store repeats.
 	Deduplication = 7
 

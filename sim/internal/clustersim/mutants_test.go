@@ -164,8 +164,6 @@ func TestShareMutants(t *testing.T) {
 		{"share save confirms those behind it", "has two holders"},
 		{"share record skipped at load", "has lost"},
 		{"share lock dropped at load", "has two holders"},
-		{"share grant dropped at load", "has two holders"},
-		{"grant ignores unsaved acknowledgements", "is out of order"},
 		{"share key order ignored at load", "is out of order"},
 		{"parked record skipped", "has lost"},
 		{"filter ignored for a parked key", "its filter rules out"},

@@ -15,8 +15,8 @@ import (
 // run out. Java's client also drops acknowledgements for a partition that it has lost.
 //
 // A busy member always has locks. So the response to a save names the holders that are leaving the partition,
-// and the leader gives them no new records. It stores each lock, or a grant that covers it, before it sends the record.
-// Hence a member that has neither in a partition that it is leaving will get no record there.
+// and the leader gives them no new records. It stores each lock before it sends the record. Hence a member that has
+// no stored lock in a partition that it is leaving will get no record there.
 
 // leavingHurry is how long a member that has begun to leave partitions sends frequent heartbeats.
 // A lock that lasts longer belongs to a slow job, whose end need not be noticed at once.

@@ -113,11 +113,11 @@ func (dp *dispatcher) respond(r *request) {
 	done(&r.Response, nil)
 }
 
-// sendable returns the records of d that may be sent, and takes the others back. Their locks must be stored or granted.
+// sendable returns the records of d that may be sent, and takes the others back. Their locks must be stored.
 // A member that is leaving the partition gets only the records that it had before.
 func (dp *dispatcher) sendable(h state.Holder, d Delivery) []queue.Pick {
 	s := d.stream
-	if s.closed != nil || s.saves.saved < d.change && dp.now.Mono >= d.granted {
+	if s.closed != nil || s.saves.saved < d.change {
 		d.takeBack(h, dp.now.Mono)
 		return nil
 	}

@@ -7,8 +7,7 @@
 //
 // No response leaves before the state that it rests on is replicated, whether it confirms an
 // acknowledgement or hands out a record. Loading a state fences whoever loaded it before. So a
-// deposed leader can do neither, and its successor knows every lock and delivery count. A state
-// can also grant a member the next records ahead, for up to a second (queue/grant.go).
+// deposed leader can do neither, and its successor knows every lock and delivery count.
 //
 // A lock belongs to a session. The same member takes it over in a later session, since clients
 // drop the acknowledgements of an earlier one. Any other member waits until the lock ends. So the

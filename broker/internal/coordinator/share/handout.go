@@ -92,19 +92,13 @@ func (dp *dispatcher) takeFrom(r *request, e *entry, t *queue.Taker) {
 		if i == source && !t.Reclaim {
 			dp.reader.readAhead(s, t.Records)
 		}
-		dp.reader.limitGrant(p.streams[source])
 		t.Refuses, t.Inherits = dp.exclusion(e, i, t.Holder), false
-		// The next leader must not find a redriven record unfinished that a later one has followed.
-		t.MayGrant = !leaving && (p.streams[redriven] == nil || !p.streams[redriven].unsaved())
 		picks := s.q.Take(t, dp.now.Mono)
 		if !t.Inherits {
 			e.settled[i] = s
 		}
 		if len(picks) > 0 {
-			if t.GrantedUntil == 0 {
-				s.await()
-			}
-			r.Deliveries = append(r.Deliveries, Delivery{e.id, nil, picks, i == redriven, s, s.q.Changes(), t.GrantedUntil, dp.now.Mono, e})
+			r.Deliveries = append(r.Deliveries, Delivery{e.id, nil, picks, i == redriven, s, s.await(), dp.now.Mono, e})
 			s.reads.taken = len(picks)
 			if !s.q.Retried() {
 				p.fullFrom = 0
@@ -141,7 +135,7 @@ func (dp *dispatcher) exclusion(e *entry, stream int, h state.Holder) func(queue
 	known, asked := true, false
 	return func(p queue.Pick) bool {
 		if !asked && dp.rules.ByKey {
-			locked, known = other.LockedKeys(dp.now.Mono)
+			locked, known = other.LockedKeys()
 		}
 		asked = true
 		label, key := p.Label(), p.Ref().Key

@@ -184,7 +184,6 @@ func (m *machine) followSettings(first bool) {
 	m.rules = queue.Rules{
 		Lock: s.Lock, MaxDeliveries: s.MaxDeliveries, MaxRecords: window, Backoff: s.Backoff,
 		ByKey: s.ByKey, Strict: s.Strict, DeadLetters: s.DeadLetters || s.Strict, Notices: notices, Filter: s.Filter,
-		Grants: m.image.Level() >= feature.QueueGrants,
 	}
 	m.partitions.eachStream(func(st *stream) {
 		st.q.SetRules(m.rulesFor(st))
@@ -199,7 +198,7 @@ func (e *env) rulesFor(s *stream) queue.Rules {
 	rules := e.rules
 	rules.NoticeGaps = rules.Notices && !s.isRedriven()
 	if s.isRedriven() {
-		rules.Filter, rules.Grants = nil, false
+		rules.Filter = nil
 	}
 	if t := e.image.TopicByID(s.id.Topic); t != nil {
 		rules.MaxParked = min(maxTopicParked/len(t.States), state.MaxExtendedParked-state.MaxRecords)

@@ -139,24 +139,6 @@ func (rd *reader) lags(s *stream) bool {
 	return s.reads.busy || err == nil && s.q.Cache.WantsRead() && s.q.Next() < v.Bound()
 }
 
-// limitGrant ends an inherited grant where the log ends, once this leader sees all that an earlier one could.
-func (rd *reader) limitGrant(s *stream) {
-	if !s.q.InheritsGrant() {
-		return
-	}
-	if v, _, err := rd.Data.Reader(s.id); err == nil && v.Err == nil && v.Ready() {
-		s.q.LimitGrant(rd.boundOf(v))
-	}
-}
-
-// boundOf returns the offset below which the group may read.
-func (rd *reader) boundOf(v *repl.View) wire.Offset {
-	if rd.settings.ReadCommitted {
-		return min(v.Bound(), v.Stable)
-	}
-	return v.Bound()
-}
-
 // refreshEnds brings the sources' ends up to date for fairShare.
 func (rd *reader) refreshEnds() {
 	for _, p := range rd.partitions.list {
@@ -237,7 +219,11 @@ func (rd *reader) awaitRecords(s *stream) bool {
 	if err != nil {
 		return false
 	}
-	if next := s.q.Next(); next < rd.boundOf(v) || next > v.End {
+	bound := v.Bound()
+	if rd.settings.ReadCommitted {
+		bound = min(bound, v.Stable)
+	}
+	if next := s.q.Next(); next < bound || next > v.End {
 		return false
 	}
 	if era := rd.eraOf(s, v.Epoch); rd.rules.Strict && era > 0 && v.MayLack(v.Epoch-1) {

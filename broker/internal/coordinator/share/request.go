@@ -59,8 +59,7 @@ type Delivery struct {
 	Redriven bool         // they are from the retry topic
 
 	stream  *stream
-	change  uint64        // that has their locks
-	granted time.Duration // see queue.Taker.GrantedUntil
+	change  uint64 // that has their locks
 	takenAt time.Duration
 	entry   *entry
 }
@@ -110,7 +109,7 @@ func (r *request) addErrors() {
 // stored reports whether the outcome of all of r's changes is known.
 func (r *request) stored() bool {
 	return !slices.ContainsFunc(r.stores, func(a ackStore) bool { return !a.stream.settles(a.change) }) &&
-		!slices.ContainsFunc(r.Deliveries, func(d Delivery) bool { return d.stream != nil && d.granted == 0 && !d.stream.settles(d.change) })
+		!slices.ContainsFunc(r.Deliveries, func(d Delivery) bool { return d.stream != nil && !d.stream.settles(d.change) })
 }
 
 // cancel makes a fetch end without records.

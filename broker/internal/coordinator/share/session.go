@@ -239,9 +239,6 @@ func (t *sessionTable) attach(e *entry) {
 	for _, s := range e.partition.streams {
 		if s != nil {
 			s.saves.checkAt = 0 // so that a member which starts after a seek gets no records from before the seek
-			if s.q != nil {
-				s.q.Revoke()
-			}
 		}
 	}
 }
@@ -292,10 +289,7 @@ func (t *sessionTable) expire() {
 
 // endHolders ends the sessions that have locks in a state which has just been loaded. Their acknowledgements
 // may have been refused while the state was not loaded, and only a new session gets the records again.
-func (t *sessionTable) endHolders(id wire.PartitionID, st state.State) {
-	if s := t.byMember[st.Grant.Member]; s != nil && s.tokens[id] != 0 {
-		t.end(s, ErrNoSession)
-	}
+func (t *sessionTable) endHolders(st state.State) {
 	for _, run := range st.Runs {
 		if s := t.find(run.Holder); s != nil {
 			t.end(s, ErrNoSession)

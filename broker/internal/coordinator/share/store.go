@@ -47,7 +47,6 @@ type store struct {
 type save struct {
 	streams []*stream
 	req     peer.SaveSharesRequest // its states are parallel to streams
-	nexts   []wire.Offset          // the scan positions in them
 	resp    peer.SaveSharesResponse
 	since   time.Duration
 	ended   bool
@@ -168,7 +167,7 @@ func (so *store) reset(s *stream) {
 }
 
 func (so *store) start(s *stream, st state.State) {
-	so.sessions.endHolders(s.id, st)
+	so.sessions.endHolders(st)
 	st = withoutUndoneGrowth(st, so.image.TopicByID(s.id.Topic).Growths)
 	s.q, s.saves.loading, s.saves.trouble = queue.Restore(st, so.rulesFor(s), so.now), false, trouble{}
 	s.saves.savedAt, s.saves.checkAt, s.saves.savedStart = so.now.Mono, so.now.Mono+checkInterval, st.Start()
@@ -231,7 +230,7 @@ func (so *store) maybeSave() {
 			st = s.snapshot(so.now)
 			s.saves.inFlight = st.Sequence
 		}
-		sv.streams, sv.req.States, sv.nexts = append(sv.streams, s), append(sv.req.States, st), append(sv.nexts, s.q.Next())
+		sv.streams, sv.req.States = append(sv.streams, s), append(sv.req.States, st)
 		size += len(st.Metadata) + saveOverhead
 	}
 	so.saves, so.first = append(so.saves, sv), (so.first+len(sv.streams))%len(due)
@@ -268,11 +267,6 @@ func (so *store) finishSave(sv *save) {
 		case err == nil:
 			s.partition.noteLeaving(sv.resp.Results[i].Leaving, so.now.Mono)
 			s.saves.confirm(st, so.now.Mono)
-			s.q.Stored(st.Sequence, sv.nexts[i], sv.since)
-			if slices.Contains(sv.resp.Results[i].Leaving, s.q.Grantee()) { // it can leave only without a grant
-				s.q.Revoke()
-				s.await()
-			}
 		case wire.CodeOf(err) == wire.CodeConflict:
 			so.partitions.reload(s)
 		default:

@@ -184,8 +184,5 @@ func (tr *transcript) printStored() {
 			parts = append(parts, fmt.Sprint(run.First+n, " ", what))
 		}
 	}
-	if st.Grant.Member != 0 {
-		parts = append(parts, "grant for "+workers[st.Grant.Member])
-	}
 	tr.lines = append(tr.lines, strings.Join(parts, ", "))
 }

@@ -13,8 +13,6 @@
 //
 // A record that the queue's filter rules out is finished before its first delivery (filter.go).
 //
-// A member that keeps up gets a grant, under which new records go out before their locks are stored (grant.go).
-//
 // With order by key, a record is blocked while an earlier one of its key is neither finished
 // nor dead. The blocked records of a stuck key would fill the window, so that key is parked:
 // they are forgotten, and a second scan finds them when their turn comes (park.go, refill.go). Keys that

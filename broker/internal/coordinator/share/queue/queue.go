@@ -26,7 +26,6 @@ type Rules struct {
 	ByKey         bool
 	Strict        bool // needs ByKey and DeadLetters
 	DeadLetters   bool
-	Grants        bool                      // see grant.go
 	Backoff       []time.Duration           // by delivery; the last repeats
 	Filter        *recordfilter.QueueFilter // by which the owner has marked the cache's batches; see Filter
 }
@@ -52,17 +51,15 @@ type Queue struct {
 	Waits  Waits
 	Growth Growth
 
-	rules     Rules
-	next      wire.Offset // the scan position
-	logStart  wire.Offset
-	changes   uint64
-	window    window
-	order     keyOrder
-	parked    parking
-	retries   retryPolicy
-	grant     ownGrant
-	inherited inheritedGrant
-	runs      []state.Run // memory that head reuses
+	rules    Rules
+	next     wire.Offset // the scan position
+	logStart wire.Offset
+	changes  uint64
+	window   window
+	order    keyOrder
+	parked   parking
+	retries  retryPolicy
+	runs     []state.Run // memory that head reuses
 }
 
 // newQueue returns a queue without rules, whose scan begins at next.
@@ -76,7 +73,6 @@ func newQueue(next wire.Offset) *Queue {
 
 // SetRules applies changed settings.
 func (q *Queue) SetRules(rules Rules) {
-	q.Revoke()
 	if !rules.Strict {
 		q.relax()
 	}
@@ -128,9 +124,7 @@ func (q *Queue) Parked() int { return len(q.parked.keys) }
 func (q *Queue) Dead() int { return q.window.dead + len(q.parked.lost) }
 
 // Deadline returns when Expire is due, or Never.
-func (q *Queue) Deadline() time.Duration {
-	return min(q.window.deadline, q.parked.deadline, q.grantDeadline())
-}
+func (q *Queue) Deadline() time.Duration { return min(q.window.deadline, q.parked.deadline) }
 
 // Full reports whether the window admits no more records. Each of its records may yet need a place among the parked keys.
 func (q *Queue) Full() bool {
@@ -140,9 +134,9 @@ func (q *Queue) Full() bool {
 	return q.Len() >= min(q.rules.MaxRecords, state.MaxExtendedParked-q.Parked())
 }
 
-// HasLocks reports whether any record is locked, or this leader has given a grant.
+// HasLocks reports whether any record is locked.
 func (q *Queue) HasLocks() bool {
-	return q.grant.Member != 0 || q.window.contains(func(r *record) bool { return r.kind == state.Locked })
+	return q.window.contains(func(r *record) bool { return r.kind == state.Locked })
 }
 
 // Holds reports whether h has a lock.
@@ -150,9 +144,9 @@ func (q *Queue) Holds(h state.Holder) bool {
 	return q.window.contains(func(r *record) bool { return r.heldBy(h) })
 }
 
-// Inherits reports whether another session of h's member has, or may have, a lock.
+// Inherits reports whether another session of h's member has a lock.
 func (q *Queue) Inherits(h state.Holder) bool {
-	return q.inherited.Member == h.Member || q.window.contains(func(r *record) bool { return r.kind == state.Locked && r.holder.Member == h.Member && r.holder != h })
+	return q.window.contains(func(r *record) bool { return r.kind == state.Locked && r.holder.Member == h.Member && r.holder != h })
 }
 
 // HoldsAt reports whether h has the lock of one record.
@@ -177,11 +171,8 @@ func (q *Queue) MayHaveKey(key uint64) bool {
 }
 
 // LockedKeys returns the keys of the locked records, or false while some are unknown.
-func (q *Queue) LockedKeys(now time.Duration) (map[uint64]bool, bool) {
+func (q *Queue) LockedKeys() (map[uint64]bool, bool) {
 	q.readKeys()
-	if q.lockGranted(now); q.InheritsGrant() {
-		return nil, false
-	}
 	keys := map[uint64]bool{}
 	for i := range q.window.records {
 		switch r := &q.window.records[i]; {
@@ -204,9 +195,6 @@ func (q *Queue) admit(ref *Ref, now time.Duration) *record {
 
 // unchain takes r out of its key's chain. If the chain is empty then, the key's parked records may follow.
 func (q *Queue) unchain(r *record) {
-	if r.chained {
-		q.noteFreed(r.key)
-	}
 	if q.order.unchain(r) {
 		q.parked.consider(q.parked.byKey[r.key])
 	}

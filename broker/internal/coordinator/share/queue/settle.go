@@ -138,12 +138,6 @@ func (q *Queue) kill(r *record, kind state.Kind) {
 
 // Unlock ends the deliveries to the holders that match, which are gone.
 func (q *Queue) Unlock(matches func(state.Holder) bool, now time.Duration) {
-	if matches(state.Holder{Member: q.grant.Member}) {
-		q.Revoke()
-	}
-	if matches(state.Holder{Member: q.inherited.Member}) {
-		q.inherited.until = now
-	}
 	for i := range q.window.records {
 		if r := &q.window.records[i]; r.kind == state.Locked && matches(r.holder) {
 			q.unlock(r, state.ExpiredLast, now)
@@ -156,9 +150,6 @@ func (q *Queue) Unlock(matches func(state.Holder) bool, now time.Duration) {
 func (q *Queue) Expire(now time.Duration) (ended bool) {
 	if now < q.Deadline() {
 		return false
-	}
-	if now >= q.grantDeadline() {
-		q.Revoke()
 	}
 	q.window.deadline, q.parked.deadline = Never, Never
 	ended = q.parked.sleeperDue(now)

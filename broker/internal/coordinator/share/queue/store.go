@@ -47,12 +47,6 @@ func Restore(s state.State, rules Rules, now mem.Now) *Queue {
 			q.window.noteReason(q.window.add(r), run.Reason)
 		}
 	}
-	if s.Grant.Member != 0 && !mem.Mutant("share grant dropped at load") {
-		q.inherited = inheritedGrant{s.Grant, s.Next + state.GrantOffsets, now.Mono, s.OrderedFrom >= 0}
-		if age <= grantLease+lock+lockSlack {
-			q.inherited.until += grantLease + lock
-		}
-	}
 	q.SetRules(rules)
 	q.parked.clockZero = now.Mono - time.Duration(s.Clock)*time.Millisecond - max(age-maxTimeSkew, 0)
 	if rules.Strict {
@@ -112,21 +106,12 @@ func (q *Queue) Encode(now mem.Now) (start wire.Offset, head, table string) {
 
 // head returns the state without its parked keys. Its runs are valid until the next call.
 func (q *Queue) head(now mem.Now) state.State {
-	if !q.mayGrant() {
-		q.Revoke()
-	}
 	s := state.State{
 		Next: q.next, OrderedFrom: q.order.from, SavedAt: now.Wall,
-		Grant: cmp.Or(q.grant.Grant, q.inherited.Grant),
 		Clock: (now.Mono - q.parked.clockZero).Milliseconds(), Fences: q.Growth.fences, Cleared: q.Growth.cleared,
 	}
 	s.Runs = q.runs[:0]
 	fence, reasonBytes, lock := q.Growth.last().From, 0, time.Duration(0)
-	if q.InheritsGrant() {
-		lock = max(q.inherited.until-now.Mono, 0)
-	} else if q.grant.Member != 0 {
-		lock = q.rules.Lock
-	}
 	for i := range q.window.records {
 		r := &q.window.records[i]
 		if r.kind == state.Locked {

@@ -16,34 +16,17 @@ type Taker struct {
 	Records, Bytes int  // that it still takes; its first record may have any size
 	Taken          int  // records
 	Reclaim        bool // it takes only inherited locks
-	MayGrant       bool // the owner knows nothing against a grant for the member
 	// Refuses, if set, keeps a record from being taken.
 	Refuses func(Pick) bool
 
 	// Inherits is set when the member has, or may have, locks of an earlier session. No other member gets their records.
 	Inherits bool
-	// GrantedUntil is until when the last Take's records may be sent before their locks are stored, or 0.
-	GrantedUntil time.Duration
 }
 
 // Take locks records for t, in order of offset. Their locks do not run until Start.
 // If records are missing from the cache it takes fewer, and NextRead asks for them.
 func (q *Queue) Take(t *Taker, now time.Duration) []Pick {
-	from := q.next
-	picks := q.take(t, now)
-	if t.GrantedUntil = 0; len(picks) > 0 {
-		if t.MayGrant {
-			t.GrantedUntil = q.grantedUntil(t.Holder.Member, from, picks, now)
-		}
-		q.renewGrant(t, picks, now)
-	}
-	return picks
-}
-
-func (q *Queue) take(t *Taker, now time.Duration) []Pick {
 	q.readKeys()
-	q.lockGranted(now)
-	t.Inherits = t.Inherits || q.inherited.Member == t.Holder.Member
 	q.dropExcluded()
 	q.parked.wake(q.rules.MaxRecords/2-q.Len(), now) // half of the window is left to other keys
 	if t.Reclaim {
@@ -103,7 +86,7 @@ func (q *Queue) takePersistent(t *Taker) (picks []Pick) {
 }
 
 func (q *Queue) takeOthers(t *Taker, now time.Duration) []Pick {
-	if !q.order.complete() || q.InheritsGrant() {
+	if !q.order.complete() {
 		return q.takeTracked(t)
 	}
 	for {

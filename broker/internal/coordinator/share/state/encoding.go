@@ -12,8 +12,6 @@ import (
 // maxCount bounds a number of records, so that sums of them do not overflow.
 const maxCount = 1 << 50
 
-const holderBytes = 16
-
 func appendNumbers(b []byte, numbers ...int64) []byte {
 	for _, n := range numbers {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -53,11 +51,8 @@ func (s *State) encodeBase(start wire.Offset, parked []ParkedKey) string {
 			runs = appendNumbers(runs, int64(i))
 		}
 	}
-	if s.Grant.Member != 0 {
-		holders = wire.Append64(wire.Append64(holders, s.Grant.Member), uint64(s.Grant.Epoch))
-	}
 	b := make([]byte, 0, 32+len(holders)+len(runs))
-	b = appendNumbers(b, int64(start), int64(s.Next-start), int64(s.OrderedFrom+1), s.SavedAt, int64(len(holders)/holderBytes))
+	b = appendNumbers(b, int64(start), int64(s.Next-start), int64(s.OrderedFrom+1), s.SavedAt, int64(len(indexes)))
 	b = appendNumbers(append(b, holders...), int64(len(s.Runs)))
 	b = appendNumbers(append(b, runs...), int64(len(parked)))
 	for _, p := range parked {
@@ -84,7 +79,7 @@ func Decode(offset wire.Offset, metadata string) State {
 	return s
 }
 
-// Holders returns the holders of a state's locks and of its grant. It checks only the start of the metadata, and mostly reads no more.
+// Holders returns the holders of a state's locks. It checks only the start of the metadata, and mostly reads no more.
 func Holders(metadata string) []Holder {
 	const usualHeader = 256 // characters, which suffice for nine holders
 	if !Is(metadata) {
@@ -152,7 +147,7 @@ func (d *decoder) header() (s State, start wire.Offset, holders []Holder) {
 
 func (d *decoder) state() State {
 	s, start, holders := d.header()
-	end, left, named := start, int64(MaxRecords), 0
+	end, left := start, int64(MaxRecords)
 	for n := d.number(MaxRecords); n > 0 && !d.failed; n-- {
 		r := Run{First: d.offset(end, s.Next-1)}
 		r.Length = int32(d.number(min(left, int64(s.Next-r.First))-1) + 1)
@@ -163,17 +158,13 @@ func (d *decoder) state() State {
 			r.WaitMillis = d.number(math.MaxInt32)
 		case r.Kind == Locked:
 			if i := d.number(int64(len(holders)) - 1); !d.failed {
-				r.Holder, named = holders[i], max(named, int(i)+1)
+				r.Holder = holders[i]
 			}
 		case r.Kind > Deleted:
 			d.failed = true
 		}
 		s.Runs = append(s.Runs, r)
 		end, left = r.First+wire.Offset(r.Length), left-int64(r.Length)
-	}
-	if named < len(holders) {
-		last := holders[len(holders)-1]
-		s.Grant = Grant{last.Member, wire.Epoch(last.Session)}
 	}
 	for n := d.number(MaxParked); n > 0 && !d.failed; n-- {
 		s.Parked = append(s.Parked, ParkedKey{Key: d.fixed(), From: d.offset(start, s.Next-1), Records: d.number(maxCount)})

@@ -12,7 +12,6 @@
 //	count, and for each parked key: key u64, from - start, records
 //	lockMillis, unless it is 0
 //
-// If no run names the last holder, it is a grant, with an epoch for its session.
 // Further sections may follow; see extension.go.
 package state
 
@@ -38,8 +37,6 @@ const (
 	MaxReasonBytes = 1 << 10
 	// MaxFences exceeds the additions of partitions that a topic remembers.
 	MaxFences = 64
-	// GrantOffsets is how many offsets a grant covers.
-	GrantOffsets = 128
 )
 
 // A Kind says what an unfinished record waits for.
@@ -63,13 +60,6 @@ func (k Kind) Dead() bool { return k >= Rejected }
 type Holder struct {
 	Member  uint64 // the hash of its id
 	Session uint64 // random
-}
-
-// A Grant says that a member may have got any record among the GrantOffsets from State.Next on that was
-// written by a leader epoch, and has no unfinished record of its key before it. The zero value is none.
-type Grant struct {
-	Member uint64
-	Epoch  wire.Epoch // the last that it covers
 }
 
 // A Run is unfinished records with consecutive offsets and the same history.
@@ -134,7 +124,6 @@ type State struct {
 	Parked      []ParkedKey
 	// LockMillis is the longest that a lock may last, whatever the group's setting has become.
 	LockMillis int64
-	Grant      Grant
 
 	// Clock is the time of the save, in milliseconds, on a clock of the queue that never steps.
 	Clock int64
@@ -201,9 +190,6 @@ func (s *State) Undelivered() int64 {
 
 // Clip forgets the offsets from end on, because other records will take them.
 func (s *State) Clip(end wire.Offset) {
-	if end <= s.Next {
-		s.Grant = Grant{}
-	}
 	s.Next, s.OrderedFrom = min(s.Next, end), min(s.OrderedFrom, end)
 	s.Fences, s.Cleared = slices.DeleteFunc(s.Fences, func(f Fence) bool { return f.From >= end }), 0
 	s.Parked = slices.DeleteFunc(s.Parked, func(p ParkedKey) bool { return p.From >= end && !p.Waiting })

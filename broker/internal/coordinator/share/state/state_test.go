@@ -46,21 +46,6 @@ func TestFrozenEncoding(t *testing.T) {
 	}
 }
 
-// A grant is one more holder, which 0.7.0 ignores when it reads a copy of the state.
-func TestGrant(t *testing.T) {
-	for _, s := range []State{sample(), At(7)} {
-		_, plain := s.Encode()
-		s.Grant = Grant{Member: 1, Epoch: 2}
-		start, metadata := s.Encode()
-		if got := Decode(start, metadata); !reflect.DeepEqual(got, s) {
-			t.Errorf("got %+v, want %+v", got, s)
-		}
-		if got, want := Holders(metadata), append(Holders(plain), Holder{1, 2}); !slices.Equal(got, want) {
-			t.Errorf("the holders are %v, want %v", got, want)
-		}
-	}
-}
-
 func TestClip(t *testing.T) {
 	s := sample()
 	start, metadata := s.Encode()
