@@ -129,7 +129,7 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 		return nil
 	}
 	if lag := t.Config.CompactionLag; time.Duration(w.Node.Now().Wall-newest)*time.Millisecond < lag {
-		return fmt.Errorf("older values stay for the topic's compaction.min.lag of %v", lag)
+		return fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
 	}
 	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
 		return fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
