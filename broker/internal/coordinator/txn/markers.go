@@ -22,6 +22,7 @@ const (
 	completionPause = 100 * time.Millisecond
 	maxExpected     = 256 // partitions
 	maxGuessed      = 32  // likewise, if the last transaction has not used them all
+	guessesLast     = 256 // transactions
 )
 
 // A round is one attempt to give every remaining partition its marker, or to have it flushed.
@@ -39,6 +40,9 @@ func (m *machine) decide(e *entry, why cause) { m.decideIn(e.protocol, e, why) }
 func (m *machine) decideIn(protocol Protocol, e *entry, why cause) {
 	e.timer.Stop()
 	earlier := e.expected
+	if e.number%guessesLast == 0 { // or a successor could wait for a partition that has long been unused
+		earlier = nil
+	}
 	e.expected, e.unflushed, e.inherited = nil, nil, false
 	if protocol == V2 && why == committed && len(e.partitions) <= maxExpected {
 		e.expected = expect(e.partitions, earlier)
