@@ -297,7 +297,7 @@ func TestCancelledWhileSending(t *testing.T) {
 		b := c.pool.Get(requestBuf(req)) // would be the same memory
 		clear(b.B)
 		b.Release()
-		want := requestFrame(wire.APIProduce, 1, c.last, req)
+		want := requestFrame(wire.APIProduce, wire.APIProduce.MaxVersion(), c.last, req)
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(s, got); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%v; what arrived is right: %v", err, bytes.Equal(got, want))
@@ -783,7 +783,7 @@ func wantArrives(t *testing.T, r io.Reader, want []byte) {
 func sendHeld(c *Conn, pool *mem.Pool, requests int) (want []byte) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	send := func(req *wire.ProduceRequest) {
-		want = append(want, requestFrame(wire.APIProduce, 1, c.last+1, req)...)
+		want = append(want, requestFrame(wire.APIProduce, wire.APIProduce.MaxVersion(), c.last+1, req)...)
 		c.Go(req, &wire.ProduceResponse{}, func(error) {})
 	}
 	for n := range requests {
@@ -830,7 +830,7 @@ func TestHeldSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newConn(nc, DialOptions{Pool: dialPool, MaxInFlight: 100, SendTimeout: time.Minute, Silence: time.Minute, MaxResponse: 1 << 20})
-	c.versions[wire.APIProduce] = 1
+	c.versions[wire.APIProduce] = wire.APIProduce.MaxVersion()
 	pool := mem.NewPool("held")
 	wantArrives(t, s, sendHeld(c, pool, 10))
 	c.Close()
@@ -926,7 +926,7 @@ func TestHeldAnsweredEarly(t *testing.T) {
 			return req
 		}
 		first := request()
-		want := requestFrame(wire.APIProduce, 1, c.last, first)
+		want := requestFrame(wire.APIProduce, wire.APIProduce.MaxVersion(), c.last, first)
 		refusal := make([]byte, responseLen, responseLen+9)
 		refusal = wire.AppendText(refusal, "no room")
 		putResponseHeader(refusal, responseHeader{correlation: c.last, code: wire.CodeBusy}, 0)

@@ -19,8 +19,23 @@ import (
 
 func TestRewriteAnyObject(t *testing.T) {
 	r := newTreeRig(t)
+	batchAt := func(at wire.Offset) wire.Batch {
+		var data wire.FileRange
+		r.finish(func() (err error) { data, _, _, _, err = r.read(r.id, r.ptr, at, 600, 1); return err })
+		defer data.Done()
+		b := make(wire.Batch, data.Len)
+		data.R.ReadAt(b, 0)
+		return b
+	}
 	for _, at := range []wire.Offset{0, 31, 32, 30, 200, 599} { // in pages, and in the manifest itself
-		records := wire.ErasedRecords{{Offset: at, AppendTime: int64(at) / 3 * 5}}
+		var records wire.ErasedRecords
+		b := batchAt(at)
+		noError(t, b.Records(new(wire.Decoder), func(record *wire.Record) error {
+			if record.Offset == at {
+				records = append(records, b.Position(record))
+			}
+			return nil
+		}))
 		find := func(want bool) ref {
 			t.Helper()
 			object, err := (&referenceCheck{Tier: r.Tier, root: r.ptr.manifest}).find(at, "")
@@ -42,12 +57,7 @@ func TestRewriteAnyObject(t *testing.T) {
 		stored++
 	}
 	for at := wire.Offset(0); at < 600; at += 3 {
-		var data wire.FileRange
-		r.finish(func() (err error) { data, _, _, _, err = r.read(r.id, r.ptr, at, 600, 1); return err })
-		b := make(wire.Batch, data.Len)
-		data.R.ReadAt(b, 0)
-		data.Done()
-		kept += b.Count()
+		kept += batchAt(at).Count()
 	}
 	if kept != 594 || stored != r.objects(r.ptr.manifest) {
 		t.Errorf("%d records are left in %d objects", kept, stored)

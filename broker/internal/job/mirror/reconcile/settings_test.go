@@ -11,7 +11,7 @@ import (
 
 // A new setting belongs here or in localSettings. If it guards access or audit, add it to weakness too.
 const followed = `audit audit.flush backlog.bytes backlog.groups backlog.queues backlog.strict cache.bytes cleanup.policy compaction.dirty.ratio
-	compaction.lag compaction.max.lag compaction.repartition compression.type flush flush.bytes flush.interval hold hold.until index.headers index.interval index.keys
+	compaction.lag compaction.max.lag compaction.repartition compression.type dedup.header dedup.window flush flush.bytes flush.interval hold hold.until index.headers index.interval index.keys
 	local.retention.age local.retention.bytes max.batch.bytes owner priority producer.retention protected replica.lag.records
 	replica.lag.time retention.age retention.bytes segment.age segment.bytes tier time.max.ahead time.max.behind time.type
 	tombstone.retention trash.period validate`
