@@ -180,4 +180,5 @@ var apis = [...]apiRow{
 	APIErasure:         {"Erasure", 0, 0, fresh[ErasureRequest], fresh[ErasureResponse], 40},
 	101:                {"ScrubDelays", 0, 0, nil, nil, 40},
 	APIMirrorErasures:  {"MirrorErasures", 0, 0, fresh[MirrorErasuresRequest], fresh[MirrorErasuresResponse], 40},
+	103:                {"DropDelays", 0, 0, nil, nil, 40},
 }

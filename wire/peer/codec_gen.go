@@ -37,6 +37,7 @@ const (
 	APISlowestReaders   API = 98
 	APIGiveWay          API = 99
 	APIScrubDelays      API = 101
+	APIDropDelays       API = 103
 )
 
 // NewRequest is API.NewRequest for every known API, of brokers or of clients.
@@ -104,6 +105,8 @@ func NewRequest(a API) Message {
 		return new(GiveWayRequest)
 	case APIScrubDelays:
 		return new(ScrubDelaysRequest)
+	case APIDropDelays:
+		return new(DropDelaysRequest)
 	}
 	return a.NewRequest()
 }
@@ -173,6 +176,8 @@ func NewResponse(a API) Message {
 		return new(GiveWayResponse)
 	case APIScrubDelays:
 		return new(ScrubDelaysResponse)
+	case APIDropDelays:
+		return new(DropDelaysResponse)
 	}
 	return a.NewResponse()
 }
@@ -1047,6 +1052,21 @@ func appendDelaySession(m *DelaySession, dst []byte) []byte {
 func decodeDelaySession(m *DelaySession, r *Reader) {
 	m.ID = r.UUID()
 	m.Sequence = r.I64()
+}
+
+func leastDelayID(*DelayID) int { return 28 }
+
+func appendDelayID(m *DelayID, dst []byte) []byte {
+	dst = appendPartitionID(&m.Target, dst)
+	dst = Append64(dst, m.Due)
+	dst = Append64(dst, m.Serial)
+	return dst
+}
+
+func decodeDelayID(m *DelayID, r *Reader) {
+	decodePartitionID(&m.Target, r)
+	m.Due = r.I64()
+	m.Serial = r.I64()
 }
 
 // API implements Message.
@@ -2097,4 +2117,32 @@ func (m *ScrubDelaysResponse) Decode(r *Reader, v Version) {
 	m.Before = Offset(r.I64())
 	m.End = Offset(r.I64())
 	m.More = r.Bool()
+}
+
+// API implements Message.
+func (*DropDelaysRequest) API() API { return APIDropDelays }
+
+// AppendTo implements Message.
+func (m *DropDelaysRequest) AppendTo(dst []byte, v Version) []byte {
+	dst = appendPartitionID(&m.Target, dst)
+	dst = AppendSlice(dst, m.IDs, appendDelayID)
+	return dst
+}
+
+// Decode implements Message.
+func (m *DropDelaysRequest) Decode(r *Reader, v Version) {
+	decodePartitionID(&m.Target, r)
+	m.IDs = ReadSlice(r, m.IDs, leastDelayID, decodeDelayID)
+}
+
+// API implements Message.
+func (*DropDelaysResponse) API() API { return APIDropDelays }
+
+// AppendTo implements Message.
+func (m *DropDelaysResponse) AppendTo(dst []byte, v Version) []byte {
+	return dst
+}
+
+// Decode implements Message.
+func (m *DropDelaysResponse) Decode(r *Reader, v Version) {
 }

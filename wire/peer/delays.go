@@ -97,3 +97,14 @@ type ScrubDelaysResponse struct {
 	Before, End wire.Offset
 	More        bool
 }
+
+// DropDelaysRequest has the delay coordinator of a mirror's copy cancel erased records before a promotion opens that copy.
+//
+//wire:api 103
+type DropDelaysRequest struct {
+	Target wire.PartitionID
+	IDs    []wire.DelayID // with that target
+}
+
+// DropDelaysResponse says that none of the records is pending, and that this is replicated.
+type DropDelaysResponse struct{}

@@ -49,6 +49,7 @@ var PeerTable = []*Operation{
 	// Mirrors.
 	{Name: "peer.mirror.offsets", native: handle(commitMirrored)},
 	{Name: "peer.mirror.delays", native: viaPeer(delays, (*coordinators.Delays).Import)},
+	{Name: "peer.mirror.drop-delays", native: viaPeer(delays, (*coordinators.Delays).Drop)},
 	{Name: "peer.mirror.cut", native: viaPeer(itself, (*Services).cutForPeer)},
 	{Name: "peer.mirror.describe", native: viaPeer(itself, (*Services).describeLocalMirrors)},
 	{Name: "peer.mirror.final", native: viaPeer(mirrored, (*export.Source).ServeFinal)},

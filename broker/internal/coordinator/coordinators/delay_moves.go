@@ -63,6 +63,11 @@ func (d *Delays) Import(req *peer.ImportDelaysRequest, reply func(wire.Message, 
 	d.coordinator.Import(req, fence, func(err error) { reply(&peer.ImportDelaysResponse{}, err) })
 }
 
+// Drop cancels the erased records that a promotion has made pending.
+func (d *Delays) Drop(req *peer.DropDelaysRequest, reply func(wire.Message, error)) {
+	d.coordinator.Drop(req.Target, req.IDs, func(err error) { reply(&peer.DropDelaysResponse{}, err) })
+}
+
 // Cancel removes a pending record. It also takes the id that the record had before a
 // promotion moved it here.
 func (d *Delays) Cancel(who *admission.Caller, req *wire.CancelDelayRequest, reply func(wire.Message, error)) {

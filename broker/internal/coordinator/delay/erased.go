@@ -32,12 +32,11 @@ func (m *machine) dropLater(id wire.DelayID) {
 }
 
 // Drop cancels erased records of one target, although it is frozen. It passes over those that are not pending or are damaged.
-func (c *Coordinator) Drop(target wire.PartitionID, records wire.ErasedRecords, done func(error)) {
+func (c *Coordinator) Drop(target wire.PartitionID, ids []wire.DelayID, done func(error)) {
 	c.shards.DoAt(c.Shard(target), func(m *machine) {
 		x := cancellation{m: m}
 		var why error
-		for _, r := range records {
-			id, _ := r.Delay(target)
+		for _, id := range ids {
 			if err := x.dropID(id); err != nil && err != errUnknown && wire.CodeOf(err) != wire.CodeCorrupt {
 				why = err
 			}

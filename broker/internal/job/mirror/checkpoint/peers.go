@@ -21,7 +21,7 @@ import (
 // Actions are the released actions of a wire.MirrorCutRequest between the brokers of a standby.
 var Actions = action.Table[uint8]{
 	16: ProgressRequest{}, 17: BoundsRequest{}, 18: ScanRequest{}, 19: PreviewRequest{}, 20: CopiesRequest{}, 21: activateRequest{},
-	22: QuarantineRequest{}, 23: countRequest{}, 24: ActivityRequest{}, 25: CancelRequest{}, 26: CompactedRequest{}, 27: DropRequest{},
+	22: QuarantineRequest{}, 23: countRequest{}, 24: ActivityRequest{}, 25: CancelRequest{}, 26: CompactedRequest{},
 }
 
 // An Address says for which version of a mirror's record a request is. A broker with another refuses it.
@@ -79,12 +79,6 @@ type (
 	}
 	// A QuarantineRequest sets aside a partition's pending records. The response says whether to repeat it.
 	QuarantineRequest activateRequest
-	// A DropRequest has the arguments of delay.Coordinator.Drop.
-	DropRequest struct {
-		Address
-		Target  wire.PartitionID
-		Records wire.ErasedRecords
-	}
 	// A countRequest gets a delay.Count.
 	countRequest struct {
 		Address
@@ -145,8 +139,6 @@ func ServeDelays(s *host.Host, body any, data [][]byte, reply func(wire.Message,
 		c.CountPending(q.Target, q.fence(s, delay.CopyChange{}), func(n delay.Count, err error) { reply(cut.NewResponse(n), err) })
 	case QuarantineRequest:
 		c.Quarantine(q.Target, q.Boundary, respond)
-	case DropRequest:
-		c.Drop(q.Target, q.Records, func(err error) { respond(false, err) })
 	case activateRequest:
 		ApplyPart(c, q.Target, slices.Concat(data...), q.Boundary, func(bool) func() error { return q.fence(s, delay.CopyChange{}) }, respond)
 	default:

@@ -4,12 +4,12 @@ import (
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
-	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/peer"
 )
 
 // maxDropped keeps the work of one request within one append of a delay coordinator.
@@ -27,7 +27,7 @@ func (r *round) dropErasedDelays(co *task.Coro) error {
 		return on.Delays > 0
 	}
 	var notes []coord.Op
-	var drops []checkpoint.DropRequest
+	var drops []*peer.DropDelaysRequest
 	for h := range erased.Headers(image) {
 		if !r.Forced || h.Awaits != r.Name || !slices.ContainsFunc(h.Topics, func(name string) bool { return recovered(image.Topic(name)) }) {
 			continue
@@ -40,7 +40,12 @@ func (r *round) dropErasedDelays(co *task.Coro) error {
 		for p := range erased.Parts(image, h.ID) {
 			if t := image.TopicByID(p.Partition.Topic); recovered(t) && !t.Config.Held() {
 				for some := range slices.Chunk(p.Records().Within(-1, 0), maxDropped) {
-					drops = append(drops, checkpoint.DropRequest{Target: p.Partition, Records: some})
+					req := &peer.DropDelaysRequest{Target: p.Partition}
+					for _, record := range some {
+						id, _ := record.Delay(p.Partition)
+						req.IDs = append(req.IDs, id)
+					}
+					drops = append(drops, req)
 				}
 			}
 		}
@@ -48,7 +53,8 @@ func (r *round) dropErasedDelays(co *task.Coro) error {
 	if err := r.reconciler.erasures.put(co, notes); err != nil {
 		return err
 	}
-	return host.Each(co, drops, func(co *task.Coro, d checkpoint.DropRequest) error {
-		return host.About("erased delayed records", checkpoint.AskDelays(co, r.Host, d.Target, d))
+	return host.Each(co, drops, func(co *task.Coro, req *peer.DropDelaysRequest) error {
+		err := co.Wait(func(done func(error)) { r.CallCoordinator(wire.DelayCoordinator, req.Target.String(), req, done) })
+		return host.About("erased delayed records", err)
 	})
 }
