@@ -830,7 +830,7 @@ func TestHeldSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := newConn(nc, DialOptions{Pool: dialPool, MaxInFlight: 100, SendTimeout: time.Minute, Silence: time.Minute, MaxResponse: 1 << 20})
-	c.versions[wire.APIProduce] = wire.APIProduce.MaxVersion()
+	c.versions[wire.APIProduce] = int32(wire.APIProduce.MaxVersion())
 	pool := mem.NewPool("held")
 	wantArrives(t, s, sendHeld(c, pool, 10))
 	c.Close()
