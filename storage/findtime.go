@@ -63,6 +63,11 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 			return -1, 0, err
 		}
 		if at >= 0 {
+			if at > v.start && at == s.base { // no index shows the times of a lost file
+				if bad := v.home.damage.within(at-1, at); bad != nil {
+					return -1, 0, bad
+				}
+			}
 			if at >= bound {
 				break
 			}

@@ -235,3 +235,15 @@ func TestFindTimeIgnoresTrimmedDamage(t *testing.T) {
 		}
 	}
 }
+
+func TestFindTimeReportsAMissingSegment(t *testing.T) {
+	m := vfs.NewMemFS(1)
+	l, p := swapLog(t, m)
+	noError(t, m.Remove(logName(0)))
+	v := reopen(t, m, l.o, &p).View()
+	for _, clock := range []Clock{EventTime, AppendTime} {
+		if at, _, err := v.FindTime(clock, 0, v.End(), nil); !errors.Is(err, wire.CodeCorrupt) {
+			t.Errorf("clock %d: the first record is at %d, %v", clock, at, err)
+		}
+	}
+}
