@@ -195,6 +195,33 @@ func TestWindowSurvivesFailovers(t *testing.T) {
 	})
 }
 
+// A deposed leader has indexed a record that is then truncated, and another takes its offset.
+func TestIndexFollowsATruncation(t *testing.T) {
+	withOutbox(t, 3, func(s *site) {
+		s.relay("a", "")
+		leader := func(n int) int { return int(s.Broker(n).Image().Topic("orders").States[0].Leader) }
+		old, id := leader(1), wire.PartitionID{Topic: s.Broker(1).Image().Topic("orders").ID}
+		p := value(s.NewProducer(client.ProducerOptions{Acks: client.AcksLeader}))(s)
+		defer p.Close()
+		value(p.Produce(s.ctx, events("orders", "-")[0]))(s)
+		time.Sleep(time.Second)
+		addr := "a" + testcluster.PeerAddr(old)
+		s.Net.Refuse(addr, true)
+		s.Net.Cut(addr)
+		value(p.Produce(s.ctx, events("orders", "x")[0]))(s)
+		s.Await("another leader", func() bool { return leader(old%3+1) != old })
+		s.relay("b", "")
+		s.Net.Refuse(addr, false)
+		time.Sleep(10 * time.Second)
+		if leader(old) != old {
+			s.must(s.TransferLeader(s.ctx, id, wire.NodeID(old)))
+		}
+		s.Await("the old leader", func() bool { return leader(old) == old })
+		s.relay("b x", "b")
+		s.want("values", s.values("orders"), "a - b x")
+	})
+}
+
 func TestWindowReachesIntoTieredStorage(t *testing.T) {
 	withOutbox(t, 1, func(s *site) {
 		s.tier()

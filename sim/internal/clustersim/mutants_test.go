@@ -75,7 +75,6 @@ var mutants = map[string][]string{
 	"outbox": {
 		"aborted record taken for an original",
 		"open record taken for an original",
-		"ids of a new leader's tail not indexed",
 	},
 	"rewinds": {
 		"group offset stays beyond a loss",

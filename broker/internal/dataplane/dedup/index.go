@@ -123,10 +123,7 @@ func (x *index) catchUp(v *repl.View, scratch *scratch, now mem.Now) error {
 	}
 	x.undoTruncated(v)
 	if !x.started {
-		first, err := x.log.FindAppendTime(x.replica, v, now.Cutoff(x.window), bound)
-		if bad, damaged := errors.AsType[*storage.CorruptRange](err); damaged { // read from there, to wait for it or pass it
-			first, err = bad.From, nil
-		}
+		first, err := x.findFirst(v, now.Cutoff(x.window), bound)
 		if err != nil {
 			return err
 		}
@@ -146,13 +143,35 @@ func (x *index) catchUp(v *repl.View, scratch *scratch, now mem.Now) error {
 	return nil
 }
 
+// findFirst returns an offset at or before the first that was appended since a time. That includes
+// damage, which reading then awaits or passes.
+func (x *index) findFirst(v *repl.View, since int64, bound wire.Offset) (wire.Offset, error) {
+	first, err := x.log.FindAppendTime(x.replica, v, since, bound)
+	for last := bound + 1; ; last = first {
+		if bad, damaged := errors.AsType[*storage.CorruptRange](err); damaged {
+			first, err = min(bad.From, last-1), nil
+		}
+		if err != nil || first <= max(v.Start, v.Log.Start()) {
+			return first, err
+		}
+		// A search by time passes over a segment whose file was lost.
+		var before wire.Batch
+		if before, _, err = x.log.Read(nil, x.replica, v, first-1, bound, 1); err == nil {
+			if len(before) == 0 || before.BaseOffset() >= first || before.AppendTime() < since {
+				return first, nil
+			}
+			first = before.BaseOffset()
+		}
+	}
+}
+
 // undoTruncated goes back to where the log may have other records than the index has seen.
 // The tables keep the old ones, which are only wrong candidates.
 func (x *index) undoTruncated(v *repl.View) {
 	if x.started && x.lost(v) {
 		x.reset(x.rule)
 	}
-	if v.Epoch != x.term && !mem.Mutant("ids of a new leader's tail not indexed") {
+	if v.Epoch != x.term {
 		x.next = min(x.next, x.settled)
 		for i := range x.marks {
 			x.marks[i].below = min(x.marks[i].below, x.next)
