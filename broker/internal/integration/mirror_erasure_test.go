@@ -131,6 +131,36 @@ func TestMirrorErasesAfterAnAbsence(t *testing.T) {
 	}
 }
 
+func TestMirrorErasesItsCopyOfADeletedTopic(t *testing.T) {
+	testenv.Medium(t)
+	for _, cleanup := range []string{"delete", "compact"} {
+		twoSites(t, 1, func(a, b *site) {
+			a.set("orders", "cleanup.policy", cleanup)
+			a.set("orders", "trash.period", "none")
+			a.must(a.write("orders", "Mallory"))
+			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+			b.settle("dr")
+			b.wantOnDisk("Mallory", true)
+			b.Kill(1)
+			id := a.eraseValue("Mallory")
+			a.drop("orders")
+			time.Sleep(time.Minute)
+			a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
+			b.Restart()
+			if cleanup == "compact" { // without a cut, the copy may not be compacted
+				time.Sleep(time.Minute)
+				b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0")
+				b.drop("orders")
+				time.Sleep(time.Minute)
+				a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
+			} else {
+				a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@")
+			}
+			b.wantOnDisk("Mallory", false)
+		})
+	}
+}
+
 func TestMirrorOfAMirrorErases(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {

@@ -74,6 +74,8 @@ func partitionStatement(image *coord.Image, parts []erased.Part) wire.ErasureSta
 	}
 	t := image.TopicByID(first.Partition.Topic)
 	switch {
+	case first.Partition == erased.NoPartition:
+		return wire.ErasureStatement{State: wire.ErasureUnconfirmed, Subject: "quarantined files", Detail: "waits for every broker to name its own"}
 	case first.Finished && len(first.Nodes) == 0:
 		return statement(wire.ErasureConfirmed, "the topic has been deleted")
 	case first.Finished && first.InStore:

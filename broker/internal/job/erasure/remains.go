@@ -29,13 +29,14 @@ func (w *replicaWorker) quarantineNotes(image *coord.Image, parts ...erased.Part
 			case id == p.Partition:
 			case t == nil: // it may have had the same name
 				of = "a deleted topic"
-			case p.Partition.Topic == coord.DelaysTopic && w.concerns(image, p.Erasure, t): // a failback puts delayed records beside their coordinator's log
+			case p.Partition == erased.NoPartition && w.concerns(image, p.Erasure, t),
+				p.Partition.Topic == coord.DelaysTopic && w.concerns(image, p.Erasure, t): // a failback puts delayed records beside their coordinator's log
 				of = t.Name
 			default:
 				continue
 			}
 			for _, path := range all[id] {
-				if t == nil || id == p.Partition || strings.Contains(path, "-delays-") {
+				if t == nil || id == p.Partition || p.Partition == erased.NoPartition || strings.Contains(path, "-delays-") {
 					ops = append(ops, erased.NoteOp(p.Erasure, wire.ErasureStatement{State: wire.ErasureRemains, Subject: fmt.Sprintf("%.500s on node %d", path, w.Node.ID()),
 						Detail: "quarantined records of " + of + ", which only an operator deletes"}))
 				}

@@ -17,6 +17,9 @@ const maxPartRecords = 1500
 // NothingTrimmed is the PurgeTo of a part that only has the replicas name their quarantined files.
 const NothingTrimmed wire.Offset = -1
 
+// NoPartition is that of a part which only has every broker name its quarantined files, of deleted topics and of the erasure's.
+var NoPartition wire.PartitionID
+
 // A Part is the work of an erasure in one partition. It is immutable.
 //
 //	| topic u64 | partition i32 | topic's name string | compactTo i64 | purgeTo i64 | stored i32 | inStore bool | nodes []i32 |

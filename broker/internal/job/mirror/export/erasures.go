@@ -2,7 +2,6 @@ package export
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"maps"
@@ -44,10 +43,13 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 			} else if req.Mirror == unnamedMirror {
 				return host.Invalid("the name %s is reserved", unnamedMirror)
 			}
-			f := follower{image: image, name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld), topics: map[wire.TopicID]bool{}}
+			f := follower{image: image, name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld)}
+			f.topics, f.deleted = map[wire.TopicID]bool{}, map[wire.TopicID]bool{}
 			for _, id := range req.Topics {
 				if readable(id) {
 					f.topics[id] = true
+				} else if image.TopicByID(id) == nil {
+					f.deleted[id] = true
 				}
 			}
 			ops, err := f.register(readable)
@@ -75,12 +77,18 @@ func erasuresVersion(image *coord.Image) int64 {
 
 // A follower is another cluster's mirror during one request.
 type follower struct {
-	image  *coord.Image
-	name   string
-	who    *admission.Caller
-	record int64
-	role   wire.FollowerRole
-	topics map[wire.TopicID]bool
+	image   *coord.Image
+	name    string
+	who     *admission.Caller
+	record  int64
+	role    wire.FollowerRole
+	topics  map[wire.TopicID]bool
+	deleted map[wire.TopicID]bool // topics of which it still has copies
+}
+
+// keepsCopy reports whether a part is of a deleted topic that the follower has copied, and whose name it may read.
+func (f follower) keepsCopy(p erased.Part) bool {
+	return f.deleted[p.Partition.Topic] && p.PurgeTo == 0 && f.who.May(wire.OpRead, wire.ResourceTopic, p.Topic)
 }
 
 // register returns the operations that store the follower's topics and role. They begin with the deletion of the notes that this outdates.
@@ -126,7 +134,7 @@ func (f follower) register(readable func(wire.TopicID) bool) ([]coord.Op, error)
 		return nil, nil
 	}
 	for h := range erased.Headers(f.image) {
-		note, item := noteOf(f.image, h.ID, f.name)
+		note, item := meta.ReportOf(f.image, h.ID, f.name)
 		if item.Version == 0 {
 			continue
 		}
@@ -150,7 +158,7 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 		if item.Version <= req.Version {
 			continue
 		}
-		note, stored := noteOf(f.image, item.Key, f.name)
+		note, stored := meta.ReportOf(f.image, item.Key, f.name)
 		if stored.Version > item.Version && note.State <= wire.ErasureRemains {
 			continue
 		}
@@ -165,12 +173,16 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 		resp.Cursor = min(resp.Cursor, item.Version-1)
 		if r := reports[e.ID]; r.Digest == e.Digest {
 			e = wire.MirroredErasure{ID: e.ID, Digest: e.Digest, Final: e.Final}
-			next := wire.ErasureStatement{State: min(r.State, wire.ErasureUnconfirmed), Subject: subject(f.name), Detail: fmt.Sprintf("%.400s", r.Detail)}
+			next := wire.ErasureStatement{State: min(r.State, wire.ErasureUnconfirmed), Subject: meta.MirrorSubject(f.name), Detail: fmt.Sprintf("%.400s", r.Detail)}
+			_, registered := mirrorsOf(f.image, erased.HeaderOf(item))[f.name] // else it only has copies of deleted topics
 			switch done := next.State <= wire.ErasureRemains; {
-			case !done && f.role != wire.FollowerActive: // it may stop at any time, so nothing must wait for it
+			case !done && (f.role != wire.FollowerActive || !registered): // it may stop at any time, so nothing must wait for it
 			case e.Final || next.State == wire.ErasureHeld:
 				if done || next != note {
 					ops = append(ops, erased.NoteOp(e.ID, next))
+				}
+				if done {
+					ops = append(ops, f.clearAbandoned(e.ID)...)
 				}
 			case stored.Version != 0:
 				ops = append(ops, coord.Op{Table: erased.NotesTable, Key: stored.Key, Delete: true})
@@ -180,6 +192,17 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 			bytes += len(p.Data)
 		}
 		resp.Erasures = append(resp.Erasures, e)
+	}
+	return ops
+}
+
+// clearAbandoned deletes the statements of meta.AbandonedCopies on the copies that the follower has erased after all.
+func (f follower) clearAbandoned(id string) (ops []coord.Op) {
+	for p := range erased.Parts(f.image, id) {
+		op := coord.Op{Table: erased.NotesTable, Key: id + "/" + meta.CopySubject(p.Topic, f.name), Delete: true}
+		if f.keepsCopy(p) && !slices.ContainsFunc(ops, func(o coord.Op) bool { return o.Key == op.Key }) {
+			ops = append(ops, op)
+		}
 	}
 	return ops
 }
@@ -199,14 +222,20 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, concerned bool
 			copies = append(copies, t.Name)
 		}
 	}
+	for p := range erased.Parts(f.image, h.ID) {
+		if f.keepsCopy(p) && slices.Contains(h.Topics, p.Topic) {
+			e.Topics = append(e.Topics, p.Topic)
+		}
+	}
 	if len(e.Topics) == 0 {
 		e.Topics = copies
 	}
 	slices.Sort(e.Topics)
+	e.Topics = slices.Compact(e.Topics)
 	for p := range erased.Parts(f.image, h.ID) {
 		// A standby may need the compacted log to tell which older values have gone; see verify.Superseded.
 		waits := !p.Finished && (p.CompactTo > 0 || erased.ProgressOf(f.image, p).Held())
-		if f.topics[p.Partition.Topic] && p.PurgeTo == 0 && !waits {
+		if (f.topics[p.Partition.Topic] && p.PurgeTo == 0 || f.keepsCopy(p)) && !waits {
 			e.Parts, keys = append(e.Parts, wire.MirroredPart{Data: p.Encode()}), append(keys, p.Key())
 		}
 	}
@@ -234,17 +263,6 @@ func topicsOf(image *coord.Image, h erased.Header) (ids []wire.TopicID) {
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
-}
-
-func subject(mirror string) string { return "mirror " + mirror }
-
-// noteOf returns a mirror's last report on an erasure. The item is zero if there is none.
-func noteOf(image *coord.Image, id, mirror string) (note wire.ErasureStatement, _ coord.Item) {
-	item, found := image.Get(erased.NotesTable, id+"/"+subject(mirror))
-	if found {
-		_ = json.Unmarshal(item.Value, &note) // erased.NoteOp has written it
-	}
-	return note, item
 }
 
 // Why a mirror will not confirm.
@@ -293,16 +311,21 @@ func mirrorsOf(image *coord.Image, h erased.Header) map[string]registration {
 // ErasureStatements names the mirrors that have no current note in a receipt, and the source that a standby waits for.
 func ErasureStatements(image *coord.Image, h erased.Header) (all []wire.ErasureStatement) {
 	for name, m := range mirrorsOf(image, h) {
-		note, item := noteOf(image, h.ID, name)
+		note, item := meta.ReportOf(image, h.ID, name)
 		switch {
 		case item.Version > h.Version || note.State > wire.ErasureRemains:
 		case m.role != wire.FollowerActive:
-			all = append(all, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject(name), Detail: remainsBecause[m.role]})
+			all = append(all, wire.ErasureStatement{State: wire.ErasureRemains, Subject: meta.MirrorSubject(name), Detail: remainsBecause[m.role]})
 		case h.Phase < erased.Swept && isHeld(image, h):
-			all = append(all, wire.ErasureStatement{State: wire.ErasureHeld, Subject: subject(name), Detail: "it follows when the hold ends"})
+			all = append(all, wire.ErasureStatement{State: wire.ErasureHeld, Subject: meta.MirrorSubject(name), Detail: "it follows when the hold ends"})
 		default:
-			all = append(all, wire.ErasureStatement{State: wire.ErasureUnconfirmed, Subject: subject(name),
+			all = append(all, wire.ErasureStatement{State: wire.ErasureUnconfirmed, Subject: meta.MirrorSubject(name),
 				Detail: "it has not confirmed; if it is gone for good, run `teralog mirror delete " + name + "`" + m.registrant()})
+		}
+	}
+	for statement := range meta.AbandonedCopies(image, h) {
+		if !slices.Contains(erased.Notes(image, h.ID), statement) {
+			all = append(all, statement)
 		}
 	}
 	slices.SortFunc(all, func(a, b wire.ErasureStatement) int { return cmp.Compare(a.Subject, b.Subject) })
@@ -326,8 +349,8 @@ func isHeld(image *coord.Image, h erased.Header) bool {
 func forgetOps(image *coord.Image, name string) (ops []coord.Op) {
 	for h := range erased.Headers(image) {
 		_, concerned := mirrorsOf(image, h)[name]
-		if note, item := noteOf(image, h.ID, name); concerned && (item.Version < h.Version || note.State > wire.ErasureRemains) {
-			ops = append(ops, erased.NoteOp(h.ID, wire.ErasureStatement{State: wire.ErasureRemains, Subject: subject(name), Detail: "it was deleted here before it had confirmed"}))
+		if note, item := meta.ReportOf(image, h.ID, name); concerned && (item.Version < h.Version || note.State > wire.ErasureRemains) {
+			ops = append(ops, erased.NoteOp(h.ID, wire.ErasureStatement{State: wire.ErasureRemains, Subject: meta.MirrorSubject(name), Detail: "it was deleted here before it had confirmed"}))
 		}
 	}
 	for item := range image.Items(meta.FollowersTable, "") {

@@ -83,7 +83,11 @@ func (c *Collector) run() {
 	if c.s.Controller() != c.s.Node {
 		return
 	}
-	if ops := c.deletions(); len(ops) > 0 {
+	ops := abandonedOps(c.seen)
+	if len(ops) == 0 {
+		ops = c.deletions()
+	}
+	if len(ops) > 0 {
 		c.s.Submit(coord.Put{Ops: ops}, func(coord.Result, error) {}) // the next run repeats it if need be
 	}
 }
@@ -102,6 +106,10 @@ func (c *Collector) deletions() (ops []coord.Op) {
 		item, _ := c.seen.Get(k.table, k.key)
 		ops = append(ops, coord.Op{Table: k.table, Key: k.key, Delete: true, Expect: item.Version})
 	}
-	slices.SortFunc(ops, func(a, b coord.Op) int { return cmp.Or(cmp.Compare(a.Table, b.Table), cmp.Compare(a.Key, b.Key)) })
+	slices.SortFunc(ops, compareOps)
 	return ops[:min(len(ops), host.MaxDeletes)]
+}
+
+func compareOps(a, b coord.Op) int {
+	return cmp.Or(cmp.Compare(a.Table, b.Table), cmp.Compare(a.Key, b.Key))
 }
