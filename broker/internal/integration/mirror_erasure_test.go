@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -70,6 +71,24 @@ func (s *site) wantOnDisk(text string, want bool) {
 	if len(files) > 0 != want {
 		s.t.Fatalf("the files with %q are %q, want some: %t", text, files, want)
 	}
+}
+
+// A restore or a promotion can leave an erasure's offset anywhere among other batches.
+func TestErasureCompactsToAnyOffset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 1)
+		for to := range wire.Offset(4) {
+			name := fmt.Sprint("states-", to)
+			s.create(name, 1, wire.Setting{Key: "cleanup.policy", Value: "compact"})
+			batch := slices.Repeat([]client.Record{{Topic: name, Key: []byte("k"), Value: []byte("v")}}, 3)
+			value(sendEvents(s.ctx, s.Client, wire.None, batch))(s)
+			image := s.Broker(1).Image()
+			h := erased.Header{ID: fmt.Sprint("20000101-000000-00000", to), Topics: []string{name}, Urgent: true, Phase: erased.Submitted}
+			part := erased.Part{Erasure: h.ID, Partition: wire.PartitionID{Topic: image.Topic(name).ID}, Topic: name, CompactTo: to + 1}
+			s.must(s.submit(coord.Put{Ops: append(erased.AddOps(image, []erased.Part{part}), h.Op())}))
+			s.confirms(h.ID)
+		}
+	})
 }
 
 // mirroredPerson gives b a mirror of three records, of which the second is to be erased.

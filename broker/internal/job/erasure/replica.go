@@ -131,6 +131,12 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	if lag := t.Config.CompactionLag; time.Duration(w.Node.Now().Wall-newest)*time.Millisecond < lag {
 		return fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
 	}
+	// After a restore or a loss, another batch may reach across the target. Compaction would stop before that batch.
+	if last, err := v.Log.Find(target-1, v.End, 1); err == nil {
+		if last.Done(); last.First < target {
+			target = max(target, last.Next)
+		}
+	}
 	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
 		return fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
 	}
