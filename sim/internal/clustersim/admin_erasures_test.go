@@ -100,6 +100,14 @@ func TestErasureIsRepeatedOnAnOldDisk(t *testing.T) {
 	})
 }
 
+func TestErasureEndsBesideTheCopyOfDeletedLetters(t *testing.T) {
+	adminScript(t, adminPlan{erasing: true, standby: true}, func(a *admin) {
+		a.awaitCut()
+		a.must("delete", a.active, letterTopic)
+		a.awaitErasure(a.mustErase(plainTopic))
+	})
+}
+
 func TestReceiptNamesTheQuarantineOfADeletedTopic(t *testing.T) {
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		id := wire.PartitionID{Topic: a.active.image.Topic(plainTopic).ID}

@@ -388,6 +388,9 @@ func (f *erasureFollower) settle(co *task.Coro) error {
 	return nil
 }
 
+// endedAfter is how long a complete copy must have failed before an erasure stops waiting for more of it.
+const endedAfter = 30 * time.Second
+
 // reached returns the time of the source's state that the mirror's cut, retries and dead letters have reached, or -1.
 func (f *erasureFollower) reached(co *task.Coro) time.Duration {
 	asked := f.Now().Mono
@@ -400,7 +403,9 @@ func (f *erasureFollower) reached(co *task.Coro) time.Duration {
 		lags = append(lags, status.Cut.AgeMillis)
 	}
 	for _, p := range status.Partitions {
-		if meta.IsHandlerTopic(p.Topic) && f.FailureOf(p.ID) == nil {
+		// The copy of a deleted topic lags for ever. It has all that it will get, and the search here covers it.
+		ended := p.Error != "" && 0 <= p.SourceEnd && p.SourceEnd <= p.End && p.LagMillis >= endedAfter.Milliseconds() && len(status.Cut.Topics) > 0
+		if meta.IsHandlerTopic(p.Topic) && f.FailureOf(p.ID) == nil && !ended {
 			lags = append(lags, p.LagMillis, fetch.CurrentFor.Milliseconds())
 		}
 	}
