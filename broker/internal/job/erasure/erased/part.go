@@ -18,7 +18,7 @@ const maxPartRecords = 1500
 const NothingTrimmed wire.Offset = -1
 
 // NoPartition is that of a part which only has every broker name its quarantined files, of deleted topics and of the erasure's.
-var NoPartition wire.PartitionID
+var NoPartition = wire.PartitionID{Partition: -1}
 
 // A Part is the work of an erasure in one partition. It is immutable.
 //
