@@ -166,10 +166,7 @@ func TestMirrorErasesItsCopyOfADeletedTopic(t *testing.T) {
 			time.Sleep(time.Minute)
 			a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
 			b.Restart()
-			if cleanup == "compact" { // without a cut, the copy may not be compacted
-				time.Sleep(time.Minute)
-				b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0")
-				b.drop("orders")
+			if cleanup == "compact" { // older values may be left
 				time.Sleep(time.Minute)
 				a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
 			} else {

@@ -29,7 +29,7 @@ func (w *replicaWorker) quarantineNotes(image *coord.Image, parts ...erased.Part
 			case id == p.Partition:
 			case t == nil: // it may have had the same name
 				of = "a deleted topic"
-			case p.Partition == erased.NoPartition && w.concerns(image, p.Erasure, t),
+			case p.Partition == erased.NoPartition && w.concerns(image, p.Erasure, t) && !hasPart(image, p.Erasure, id),
 				p.Partition.Topic == coord.DelaysTopic && w.concerns(image, p.Erasure, t): // a failback puts delayed records beside their coordinator's log
 				of = t.Name
 			default:
@@ -44,6 +44,16 @@ func (w *replicaWorker) quarantineNotes(image *coord.Image, parts ...erased.Part
 		}
 	}
 	return ops, nil
+}
+
+// hasPart reports whether an erasure has work in a partition, whose replicas then name their files themselves.
+func hasPart(image *coord.Image, erasure string, id wire.PartitionID) bool {
+	for p := range erased.Parts(image, erasure) {
+		if p.Partition == id {
+			return true
+		}
+	}
+	return false
 }
 
 // concerns reports whether an erasure names a topic, or may have copies in it.

@@ -122,20 +122,11 @@ func (w *sweep) run(co *task.Coro) error {
 				e.parts = append(e.parts, p)
 			}
 		}
-		if e.foundNoMore() && lacksTopic(image, e.Header) {
+		if e.foundNoMore() { // a quarantined file may be all that is left of a record
 			e.parts = append(e.parts, erased.Part{Erasure: e.ID, Partition: erased.NoPartition})
 		}
 	}
 	return err
-}
-
-// lacksTopic reports whether an erasure has no part in one of its topics. Its quarantined files may have records all the same.
-func lacksTopic(image *coord.Image, h erased.Header) bool {
-	has := map[string]bool{}
-	for p := range erased.Parts(image, h.ID) {
-		has[p.Topic] = true
-	}
-	return slices.ContainsFunc(h.Topics, func(name string) bool { return !has[name] })
 }
 
 // foundNoMore reports whether this search is the erasure's last. Only then can no further copy be trimmed or delivered.

@@ -197,11 +197,15 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 }
 
 // clearAbandoned deletes the statements of meta.AbandonedCopies on the copies that the follower has erased after all.
+// A compacted copy may still have older values.
 func (f follower) clearAbandoned(id string) (ops []coord.Op) {
 	for p := range erased.Parts(f.image, id) {
 		op := coord.Op{Table: erased.NotesTable, Key: id + "/" + meta.CopySubject(p.Topic, f.name), Delete: true}
 		if f.keepsCopy(p) && !slices.ContainsFunc(ops, func(o coord.Op) bool { return o.Key == op.Key }) {
 			ops = append(ops, op)
+		}
+		if f.keepsCopy(p) && p.CompactTo > 0 {
+			return nil
 		}
 	}
 	return ops
@@ -226,6 +230,10 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, concerned bool
 		if f.keepsCopy(p) && slices.Contains(h.Topics, p.Topic) {
 			e.Topics = append(e.Topics, p.Topic)
 		}
+		// No confirmation may precede the statements of meta.AbandonedCopies.
+		if _, registered := f.image.Get(meta.FollowersTable, meta.TopicPrefix(p.Partition.Topic)+f.name); registered && f.image.TopicByID(p.Partition.Topic) == nil {
+			e.Final = false
+		}
 	}
 	if len(e.Topics) == 0 {
 		e.Topics = copies
@@ -235,7 +243,11 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, concerned bool
 	for p := range erased.Parts(f.image, h.ID) {
 		// A standby may need the compacted log to tell which older values have gone; see verify.Superseded.
 		waits := !p.Finished && (p.CompactTo > 0 || erased.ProgressOf(f.image, p).Held())
-		if (f.topics[p.Partition.Topic] && p.PurgeTo == 0 || f.keepsCopy(p)) && !waits {
+		offered := f.topics[p.Partition.Topic] && p.PurgeTo == 0 && !waits
+		if f.keepsCopy(p) { // the copy can no longer be compared with a compacted source
+			p.Topic, p.CompactTo, offered = "", 0, len(p.Records()) > 0
+		}
+		if offered {
 			e.Parts, keys = append(e.Parts, wire.MirroredPart{Data: p.Encode()}), append(keys, p.Key())
 		}
 	}
@@ -347,6 +359,7 @@ func isHeld(image *coord.Image, h erased.Header) bool {
 
 // forgetOps deletes a mirror's registrations. The receipts that it has not confirmed go on naming it.
 func forgetOps(image *coord.Image, name string) (ops []coord.Op) {
+	ops, _ = meta.AbandonedOps(image)
 	for h := range erased.Headers(image) {
 		_, concerned := mirrorsOf(image, h)[name]
 		if note, item := meta.ReportOf(image, h.ID, name); concerned && (item.Version < h.Version || note.State > wire.ErasureRemains) {

@@ -32,29 +32,32 @@ func AbandonedCopies(image *coord.Image, h erased.Header) map[wire.ErasureStatem
 		if p.PurgeTo != 0 || image.TopicByID(p.Partition.Topic) != nil {
 			continue
 		}
-		for item := range image.Items(FollowersTable, TopicPrefix(p.Partition.Topic)) {
-			_, name, _ := ReadFollower(item)
+		prefix := TopicPrefix(p.Partition.Topic)
+		for _, item := range slices.AppendSeq(slices.Collect(image.Items(FollowersTable, prefix)), image.Items(HoldsTable, prefix)) {
+			_, name := SplitKey(item.Key)
 			if report, stored := ReportOf(image, h.ID, name); stored.Version < h.Version || report.State > wire.ErasureRemains {
 				mirrors[wire.ErasureStatement{State: wire.ErasureRemains, Subject: CopySubject(p.Topic, name),
-					Detail: "the topic is deleted here, and the mirror has not confirmed; if it no longer runs, erase in its cluster too"}] = name
+					Detail: "the topic was deleted here before the mirror had confirmed; erase in its cluster too, or delete its copy"}] = name
 			}
 		}
 	}
 	return mirrors
 }
 
-// abandonedOps stores the missing statements of AbandonedCopies, and deletes the reports that would wait for ever.
-func abandonedOps(image *coord.Image) (ops []coord.Op) {
+// AbandonedOps returns the operations that store the missing statements of AbandonedCopies, and
+// those that delete the mirrors' reports which would wait for ever.
+func AbandonedOps(image *coord.Image) (notes, reports []coord.Op) {
 	for h := range erased.Headers(image) {
 		for statement, mirror := range AbandonedCopies(image, h) {
 			if !slices.Contains(erased.Notes(image, h.ID), statement) {
-				ops = append(ops, erased.NoteOp(h.ID, statement))
+				notes = append(notes, erased.NoteOp(h.ID, statement))
 			}
 			if report, item := ReportOf(image, h.ID, mirror); report.State > wire.ErasureRemains {
-				ops = append(ops, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
+				reports = append(reports, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
 			}
 		}
 	}
-	slices.SortFunc(ops, compareOps)
-	return erased.Fitting(slices.CompactFunc(ops, func(a, b coord.Op) bool { return a.Key == b.Key }))
+	slices.SortFunc(notes, compareOps)
+	slices.SortFunc(reports, compareOps)
+	return notes, slices.CompactFunc(reports, func(a, b coord.Op) bool { return a.Key == b.Key })
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 )
@@ -83,9 +84,10 @@ func (c *Collector) run() {
 	if c.s.Controller() != c.s.Node {
 		return
 	}
-	ops := abandonedOps(c.seen)
-	if len(ops) == 0 {
-		ops = c.deletions()
+	ops := c.deletions()
+	if slices.ContainsFunc(ops, func(op coord.Op) bool { return op.Table == FollowersTable || op.Table == HoldsTable }) {
+		notes, reports := AbandonedOps(c.seen)
+		ops = erased.Fitting(slices.Concat(notes, reports, ops))
 	}
 	if len(ops) > 0 {
 		c.s.Submit(coord.Put{Ops: ops}, func(coord.Result, error) {}) // the next run repeats it if need be

@@ -333,6 +333,9 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	}
 	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
 	if f.Image().Partition(like.Partition) == nil {
+		if p.Topic == "" { // the source has deleted it
+			return nil, nil
+		}
 		return nil, fmt.Errorf("%s/%d has no copy yet", l.Topic.Name, n)
 	}
 	for i := range records.Within(-1, 0) { // delayed records come first
