@@ -275,17 +275,14 @@ func adminEvent(command, kind string) string { return "admin: " + command + ", "
 func (a *admin) pass(d time.Duration) { a.Run(a.Now.Mono + d) }
 
 // until repeats a step of the script until it returns "", which must happen within healTime.
-func (a *admin) until(step func() (pending string)) { a.within(healTime, step) }
-
-// within is until with another limit.
-func (a *admin) within(limit time.Duration, step func() (pending string)) {
-	for deadline := a.Now.Mono + limit; a.Violation == ""; a.pass(250 * time.Millisecond) {
+func (a *admin) until(step func() (pending string)) {
+	for deadline := a.Now.Mono + healTime; a.Violation == ""; a.pass(250 * time.Millisecond) {
 		pending := step()
 		if pending == "" {
 			return
 		}
 		if a.Now.Mono >= deadline {
-			a.Violate("no progress for %v: %s", limit, pending)
+			a.Violate("no progress for %v: %s", healTime, pending)
 		}
 	}
 }

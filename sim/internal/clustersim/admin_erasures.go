@@ -80,8 +80,7 @@ func (a *admin) startErasure(name string) *adminErasure {
 // awaitErasure lets the producers rest after a while, since their simulation costs the most.
 func (a *admin) awaitErasure(e *adminErasure) {
 	wasPaused, restAt := a.clients.paused, a.Now.Mono+5*time.Second
-	// The mirror erases after its source, and each waits a minute for the uploads of a leader that it has replaced.
-	a.within(2*healTime, func() string {
+	a.until(func() string {
 		a.clients.paused = wasPaused || a.Now.Mono > restAt
 		a.pass(250 * time.Millisecond)
 		return a.checkErasure(e, e.site, false)
