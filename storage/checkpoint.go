@@ -164,11 +164,6 @@ func (c *Checkpoint) Run() (p Point, err error) {
 	if err := c.writeStateFiles(); err != nil {
 		return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
 	}
-	if c.syncNames {
-		if err := syncDir(l.home.fs, l.home.path); err != nil {
-			return Point{}, fmt.Errorf("recovery point of %s: %w", l.home.path, err)
-		}
-	}
 	return c.point, nil
 }
 
@@ -245,30 +240,36 @@ func (s *segment) syncIndexes() error {
 	return nil
 }
 
-// writeStateFiles writes the producer snapshot and the epochs, if they are due.
+// writeStateFiles writes the epochs and the producer snapshot, if they are due. One fsync
+// of the folder makes their names durable, and those of new index files.
 func (c *Checkpoint) writeStateFiles() error {
-	h := c.log.home
-	if c.snapshot != nil {
-		name := segmentName(h.path, c.point.Offset, snapshotSuffix)
-		err := h.writeSnapshot(name, c.snapshot, c.txnIndex)
-		if isDiskFull(err) && !c.snapshotRequired {
-			c.point.Snapshot, err = c.fallbackSnapshot, nil
-		}
-		if err != nil {
+	h, hasEpochs := c.log.home, c.epochs != nil
+	if hasEpochs {
+		err := placeEpochs(h, c.epochs)
+		if hasEpochs = err == nil; err != nil && !(c.epochsOptional && isDiskFull(err)) {
 			return err
 		}
 	}
-	if c.epochs == nil {
-		return nil
+	unsynced := c.syncNames || hasEpochs
+	if c.snapshot != nil {
+		switch err := h.writeSnapshot(segmentName(h.path, c.point.Offset, snapshotSuffix), c.snapshot, c.txnIndex); {
+		case err == nil:
+			unsynced = false
+		case isDiskFull(err) && !c.snapshotRequired:
+			c.point.Snapshot = c.fallbackSnapshot
+		default:
+			return err
+		}
 	}
-	err := saveEpochs(h, c.epochs)
-	switch {
-	case err == nil:
+	if unsynced {
+		if err := syncDir(h.fs, h.path); err != nil {
+			return err
+		}
+	}
+	if hasEpochs {
 		c.log.flush.epochs.Store(c.asked)
-	case c.epochsOptional && isDiskFull(err):
-		return nil
 	}
-	return err
+	return nil
 }
 
 // Checkpointed tells the owner that p stands in recovery-points, durably. It does

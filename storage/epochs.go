@@ -122,7 +122,20 @@ func (h *epochs) save() error {
 //
 //	| topicID u64 | partition u32 | for each: epoch i32 | start i64 |
 func saveEpochs(h *home, list []epochStart) error {
-	return writeState(statefile.EpochsFile, h.fs, path.Join(h.path, epochsName), encodeEpochs(h.id, list))
+	if err := placeEpochs(h, list); err != nil {
+		return err
+	}
+	return syncDir(h.fs, h.path)
+}
+
+// placeEpochs is saveEpochs, but the caller syncs the folder.
+func placeEpochs(h *home, list []epochStart) error {
+	name := path.Join(h.path, epochsName)
+	b, err := encodeState(statefile.EpochsFile, name, encodeEpochs(h.id, list))
+	if err != nil {
+		return err
+	}
+	return placeFile(h.fs, name, b)
 }
 
 func encodeEpochs(id wire.PartitionID, list []epochStart) []byte {

@@ -35,18 +35,28 @@ func batchTime(c Clock, b wire.Batch) int64 {
 // It reads a few index entries of the first segment that reaches t, the headers
 // of one index interval, and, for event times, the records of one batch. Only
 // where that batch's records do not hold what its header promises, as after a
-// trim or a compaction, does it read on. A damaged batch in its way is a
-// *CorruptRange. While it holds a batch it takes its length, stored and
-// uncompressed, from memory (nil: there is no end of it), or fails with
-// ErrMemory.
+// trim or a compaction, does it read on. A damaged batch in its way, or a lost
+// file that may have had the answer, is a *CorruptRange. While it holds a
+// batch it takes its length, stored and uncompressed, from memory (nil: there
+// is no end of it), or fails with ErrMemory.
 func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget) (wire.Offset, int64, error) {
 	bound = min(bound, v.End())
-	for i := v.holds(v.start); i <= len(v.sealed); i++ {
+	var lost error // no index shows the times of a lost file
+	for i, end := v.holds(v.start), v.start; i <= len(v.sealed); i++ {
 		s, x := v.picture(i)
+		if next := min(s.base, bound); lost == nil && end < next {
+			lost = v.home.damage.within(end, next)
+		}
 		if s.base >= bound {
 			break
 		}
-		if x.Size() == 0 || x.Max(index.Clock(c)) < t {
+		if end = max(end, x.End()); x.Size() == 0 {
+			continue
+		}
+		if x.Max(index.Clock(c)) < t {
+			if c == AppendTime { // which never falls, so the lost records are too early
+				lost = nil
+			}
 			continue
 		}
 		at, time, err := v.findTimeIn(s, x, c, t, memory)
@@ -63,18 +73,16 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 			return -1, 0, err
 		}
 		if at >= 0 {
-			if at > v.start && at == s.base { // no index shows the times of a lost file
-				if bad := v.home.damage.within(at-1, at); bad != nil {
-					return -1, 0, bad
-				}
+			if c == AppendTime && at > s.base {
+				lost = nil
 			}
-			if at >= bound {
+			if at >= bound || lost != nil {
 				break
 			}
 			return at, time, nil
 		}
 	}
-	return -1, 0, nil
+	return -1, 0, lost
 }
 
 // findTimeIn is FindTime within one segment.

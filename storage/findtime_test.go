@@ -236,14 +236,36 @@ func TestFindTimeIgnoresTrimmedDamage(t *testing.T) {
 	}
 }
 
+// A search gives the answer that it gave before a file was lost, or an error. It needs the error only if that file may have had the answer.
 func TestFindTimeReportsAMissingSegment(t *testing.T) {
-	m := vfs.NewMemFS(1)
-	l, p := swapLog(t, m)
-	noError(t, m.Remove(logName(0)))
-	v := reopen(t, m, l.o, &p).View()
-	for _, clock := range []Clock{EventTime, AppendTime} {
-		if at, _, err := v.FindTime(clock, 0, v.End(), nil); !errors.Is(err, wire.CodeCorrupt) {
-			t.Errorf("clock %d: the first record is at %d, %v", clock, at, err)
+	events := []int64{30, 10, 50, 20, 40} // each in a segment of its own
+	for lost := range wire.Offset(len(events) - 1) {
+		m := vfs.NewMemFS(1)
+		l := newTestLog(t, m, Options{SegmentBytes: 4096})
+		noError(t, l.SetEpoch(0))
+		for i, at := range events {
+			mustAppend(t, l, int64(10*i+10), maker{mark: i, value: 3000, times: []int64{at}}.batch(t))
+		}
+		p, whole := mustPoint(t, l), l.View()
+		damaged := m.Clone()
+		noError(t, damaged.Remove(logName(lost)))
+		v := reopen(t, damaged, l.o, &p).View()
+		for _, clock := range []Clock{EventTime, AppendTime} {
+			for bound := range whole.End() + 1 {
+				for at := int64(5); at < 60; at += 5 {
+					want, _, err := whole.FindTime(clock, at, bound, nil)
+					noError(t, err)
+					reached := want
+					if want < 0 {
+						reached = bound
+					}
+					mayHaveHadIt := lost < bound && lost <= reached && (clock == EventTime || reached <= lost+1)
+					got, _, err := v.FindTime(clock, at, bound, nil)
+					if errors.Is(err, wire.CodeCorrupt) != mayHaveHadIt || !mayHaveHadIt && (got != want || err != nil) {
+						t.Errorf("without offset %d, clock %d, time %d, bound %d: %d, %v; with it: %d", lost, clock, at, bound, got, err, want)
+					}
+				}
+			}
 		}
 	}
 }

@@ -57,6 +57,14 @@ func overwriteState(k statefile.Format, fs vfs.FS, name string, body []byte) err
 // before the bytes it names; the directory after it, since the name may not
 // reach it at all.
 func ReplaceFile(fs vfs.FS, name string, b []byte) error {
+	if err := placeFile(fs, name, b); err != nil {
+		return err
+	}
+	return syncDir(fs, path.Dir(name))
+}
+
+// placeFile is ReplaceFile, but the caller syncs the directory.
+func placeFile(fs vfs.FS, name string, b []byte) error {
 	temp := name + tempSuffix
 	if err := writeSynced(fs, temp, vfs.Create, b); err != nil {
 		fs.Remove(temp) // the next write and the next start do not need this to work
@@ -66,7 +74,7 @@ func ReplaceFile(fs vfs.FS, name string, b []byte) error {
 		fs.Remove(temp)
 		return err
 	}
-	return syncDir(fs, path.Dir(name))
+	return nil
 }
 
 func writeSynced(fs vfs.FS, name string, m vfs.Mode, b []byte) error {
