@@ -4280,6 +4280,10 @@ func (m *MirrorErasuresResponse) AppendTo(dst []byte, v Version) []byte {
 	dst = Append64(dst, m.Cursor)
 	dst = AppendSlice(dst, m.Erasures, (*MirroredErasure).append)
 	dst = AppendSlice(dst, m.Records, (*ErasedRecord).append)
+	dst = AppendCount(dst, len(m.Deleted))
+	for j := range m.Deleted {
+		dst = Append64(dst, m.Deleted[j])
+	}
 	return dst
 }
 
@@ -4289,6 +4293,10 @@ func (m *MirrorErasuresResponse) Decode(r *Reader, v Version) {
 	m.Cursor = r.I64()
 	m.Erasures = ReadSlice(r, m.Erasures, (*MirroredErasure).least, (*MirroredErasure).decode)
 	m.Records = ReadLongSlice(r, m.Records, (*ErasedRecord).least, (*ErasedRecord).decode)
+	m.Deleted = Resize(m.Deleted, r.ArrayLen(8))
+	for j := range m.Deleted {
+		m.Deleted[j] = TopicID(r.U64())
+	}
 }
 
 func (*MirroredErasure) least() int { return 23 }

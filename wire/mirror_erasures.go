@@ -55,6 +55,7 @@ type MirrorErasuresResponse struct {
 	Cursor   int64 // the erasures that have not changed since need no more work
 	Erasures []MirroredErasure
 	Records  []ErasedRecord
+	Deleted  []TopicID // those of the request's Topics that the source has deleted or moved to the trash
 }
 
 // A MirroredErasure is what concerns a standby of an erasure. If the request has reported the same Digest, only ID, Digest and Final are set.

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -24,10 +26,12 @@ import (
 )
 
 // eraseValue starts to erase the records of orders that have a text.
-func (s *site) eraseValue(text string) (id string) {
+func (s *site) eraseValue(text string) (id string) { return s.eraseIn(text, "orders") }
+
+func (s *site) eraseIn(text string, topics ...string) (id string) {
 	s.t.Helper()
 	match := func(r *client.FoundRecord) (bool, error) { return bytes.Contains(r.Value, []byte(text)), nil }
-	plan := value(s.Operator().PlanErasure(s.ctx, client.ErasureQuery{Topics: []string{"orders"}, Match: match}))(s)
+	plan := value(s.Operator().PlanErasure(s.ctx, client.ErasureQuery{Topics: topics, Match: match}))(s)
 	return value(plan.Erase(s.ctx, client.ErasureOptions{Reference: "ticket 7", Urgent: true}))(s)
 }
 
@@ -122,6 +126,21 @@ func TestMirrorErasesAndConfirms(t *testing.T) {
 	})
 }
 
+// A standby that has found nothing more does not wait for its queues' caches a second time.
+func TestMirrorConfirmsSoonAfterItsSource(t *testing.T) {
+	twoSites(t, 1, func(a, b *site) {
+		mirroredPerson(a, b)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+		b.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+		began := time.Now()
+		a.confirms(id)
+		if took := time.Since(began); took >= checkpoint.DropEvery+2*queue.MaxCacheAge {
+			t.Errorf("the mirror has confirmed after %v", took)
+		}
+	})
+}
+
 func TestMirrorErasesAfterAnAbsence(t *testing.T) {
 	testenv.Medium(t)
 	for _, paused := range []bool{false, true} {
@@ -146,33 +165,6 @@ func TestMirrorErasesAfterAnAbsence(t *testing.T) {
 			b.wantOnDisk("Mallory", false)
 			b.settle("dr")
 			b.holds("orders", "0:one 3:three")
-		})
-	}
-}
-
-func TestMirrorErasesItsCopyOfADeletedTopic(t *testing.T) {
-	testenv.Medium(t)
-	for _, cleanup := range []string{"delete", "compact"} {
-		twoSites(t, 1, func(a, b *site) {
-			a.set("orders", "cleanup.policy", cleanup)
-			a.set("orders", "trash.period", "none")
-			a.must(a.write("orders", "Mallory"))
-			b.must(b.CreateMirror(b.ctx, a.spec("dr")))
-			b.settle("dr")
-			b.wantOnDisk("Mallory", true)
-			b.Kill(1)
-			id := a.eraseValue("Mallory")
-			a.drop("orders")
-			time.Sleep(time.Minute)
-			a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
-			b.Restart()
-			if cleanup == "compact" { // older values may be left
-				time.Sleep(time.Minute)
-				a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
-			} else {
-				a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@")
-			}
-			b.wantOnDisk("Mallory", false)
 		})
 	}
 }

@@ -3,6 +3,7 @@ package clustersim
 import (
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -118,6 +119,27 @@ func TestReceiptNamesTheQuarantineOfADeletedTopic(t *testing.T) {
 		a.active.expect(replica.Dir().QuarantineTail(replica.View().Log, 0))
 		a.alter(a.active, plainTopic, "hold=off")
 		a.must("delete", a.active, plainTopic)
+	})
+}
+
+// The command names only the partitions in which it has found records.
+func TestReceiptNamesTheQuarantineOfAPartitionWithoutAMatch(t *testing.T) {
+	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
+		site := a.active
+		topic := site.image.Topic(plainTopic)
+		found, _ := a.search(topic)
+		match := found[slices.IndexFunc(found, func(s sighting) bool { return s.id.Partition == 0 })]
+		other := wire.PartitionID{Topic: topic.ID, Partition: 1}
+		replica := site.nodes[0].process.b.Set().Replica(other)
+		site.expect(replica.Dir().QuarantineTail(replica.View().Log, 0))
+		e := &adminErasure{id: "20260101-000000-000000", site: site, topic: plainTopic, noted: map[*cluster]string{}}
+		a.drop(match.number)
+		a.command(site, &wire.ErasureRequest{Action: wire.ErasureAdd, ID: e.id, Topics: []string{plainTopic}, Urgent: true, Complete: true,
+			Partitions: []wire.ErasedPartition{{ID: match.id, Records: []wire.ErasedRecord{match.position}}}})
+		a.awaitErasure(e)
+		if named := a.receipt(e, site).named; !slices.ContainsFunc(named, func(s string) bool { return strings.Contains(s, other.String()+"-lost-") }) {
+			a.Violate("the receipt names only %v", named)
+		}
 	})
 }
 

@@ -52,6 +52,9 @@ type Header struct {
 
 	SweptAt wire.Offset `json:"sweptAt,omitempty"` // the metadata's version when it last reached Swept
 
+	// Settled says that no record has been removed since an earlier last search, so the next need not wait for the queues' caches.
+	Settled bool `json:"settled,omitempty"`
+
 	// Awaits names the mirror whose source may still send records or copies.
 	Awaits string `json:"awaits,omitempty"`
 

@@ -46,7 +46,7 @@ func (sw Sweeper) Run(co *task.Coro, s *erasure.Service) {
 		}
 	}
 	_ = s.Put(co, ended) // a later run finds the same
-	if slices.ContainsFunc(due, func(h erased.Header) bool { return h.Phase == erased.Sweeping }) {
+	if slices.ContainsFunc(due, func(h erased.Header) bool { return h.Phase == erased.Sweeping && !h.Settled }) {
 		co.Sleep(settleTime)
 	}
 	if len(due) == 0 || sw.sweepSome(co, s, due) == nil {
@@ -70,7 +70,7 @@ func (sw Sweeper) sweepSome(co *task.Coro, s *erasure.Service, headers []erased.
 	var ops []coord.Op
 	for _, e := range w.erasures {
 		before := e.Trouble
-		switch e.Trouble, e.Held = "", false; {
+		switch e.Trouble, e.Held, e.Settled = "", false, false; {
 		case failure != nil && len(headers) == 1:
 			e.Trouble, e.Held = fmt.Sprintf("%.300v", failure), errors.Is(failure, errHeld)
 		case failure != nil:

@@ -46,10 +46,14 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 			f := follower{image: image, name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld)}
 			f.topics, f.deleted = map[wire.TopicID]bool{}, map[wire.TopicID]bool{}
 			for _, id := range req.Topics {
+				t := image.TopicByID(id)
 				if readable(id) {
 					f.topics[id] = true
-				} else if image.TopicByID(id) == nil {
+				} else if t == nil {
 					f.deleted[id] = true
+				}
+				if t == nil || t.Trashed() && f.topics[id] {
+					resp.Deleted = append(resp.Deleted, id)
 				}
 			}
 			ops, err := f.register(readable)
@@ -197,15 +201,20 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 }
 
 // clearAbandoned deletes the statements of meta.AbandonedCopies on the copies that the follower has erased after all.
-// A compacted copy may still have older values.
+// A compacted copy may still have older values. Only the user who had registered the mirror, or a superuser, speaks for it.
 func (f follower) clearAbandoned(id string) (ops []coord.Op) {
+	compacted := map[string]bool{} // by the name of each deleted topic
 	for p := range erased.Parts(f.image, id) {
-		op := coord.Op{Table: erased.NotesTable, Key: id + "/" + meta.CopySubject(p.Topic, f.name), Delete: true}
-		if f.keepsCopy(p) && !slices.ContainsFunc(ops, func(o coord.Op) bool { return o.Key == op.Key }) {
-			ops = append(ops, op)
+		if f.keepsCopy(p) {
+			compacted[p.Topic] = compacted[p.Topic] || p.CompactTo > 0
 		}
-		if f.keepsCopy(p) && p.CompactTo > 0 {
-			return nil
+	}
+	for _, note := range erased.Notes(f.image, id) {
+		for topic := range compacted {
+			own := meta.AbandonedCopy(topic, f.name, f.who.Principal)
+			if !compacted[topic] && (note == own || note.Subject == own.Subject && f.who.Superuser) {
+				ops = append(ops, coord.Op{Table: erased.NotesTable, Key: id + "/" + note.Subject, Delete: true})
+			}
 		}
 	}
 	return ops
@@ -231,8 +240,10 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, concerned bool
 			e.Topics = append(e.Topics, p.Topic)
 		}
 		// No confirmation may precede the statements of meta.AbandonedCopies.
-		if _, registered := f.image.Get(meta.FollowersTable, meta.TopicPrefix(p.Partition.Topic)+f.name); registered && f.image.TopicByID(p.Partition.Topic) == nil {
-			e.Final = false
+		for _, table := range []string{meta.FollowersTable, meta.HoldsTable} {
+			if _, known := f.image.Get(table, meta.TopicPrefix(p.Partition.Topic)+f.name); known && f.image.TopicByID(p.Partition.Topic) == nil {
+				e.Final = false
+			}
 		}
 	}
 	if len(e.Topics) == 0 {
@@ -335,9 +346,11 @@ func ErasureStatements(image *coord.Image, h erased.Header) (all []wire.ErasureS
 				Detail: "it has not confirmed; if it is gone for good, run `teralog mirror delete " + name + "`" + m.registrant()})
 		}
 	}
-	for statement := range meta.AbandonedCopies(image, h) {
-		if !slices.Contains(erased.Notes(image, h.ID), statement) {
-			all = append(all, statement)
+	for _, statements := range meta.AbandonedCopies(image, h) {
+		for _, s := range statements {
+			if _, stored := image.Get(erased.NotesTable, h.ID+"/"+s.Subject); !stored {
+				all = append(all, s)
+			}
 		}
 	}
 	slices.SortFunc(all, func(a, b wire.ErasureStatement) int { return cmp.Compare(a.Subject, b.Subject) })
@@ -359,7 +372,7 @@ func isHeld(image *coord.Image, h erased.Header) bool {
 
 // forgetOps deletes a mirror's registrations. The receipts that it has not confirmed go on naming it.
 func forgetOps(image *coord.Image, name string) (ops []coord.Op) {
-	ops, _ = meta.AbandonedOps(image)
+	ops = meta.AbandonedOps(image)
 	for h := range erased.Headers(image) {
 		_, concerned := mirrorsOf(image, h)[name]
 		if note, item := meta.ReportOf(image, h.ID, name); concerned && (item.Version < h.Version || note.State > wire.ErasureRemains) {

@@ -1,7 +1,10 @@
 package meta
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
@@ -12,8 +15,15 @@ import (
 // MirrorSubject returns that of a mirror's statement in a receipt.
 func MirrorSubject(mirror string) string { return "mirror " + mirror }
 
-// CopySubject returns that of a statement on a mirror's copy of a deleted topic.
-func CopySubject(topic, mirror string) string { return topic + " in " + MirrorSubject(mirror) }
+// AbandonedCopy returns the statement on a mirror's copy of a deleted topic. user has registered the mirror, or is unknown.
+func AbandonedCopy(topic, mirror, user string) wire.ErasureStatement {
+	s := wire.ErasureStatement{State: wire.ErasureRemains, Subject: topic + " in " + MirrorSubject(mirror),
+		Detail: "the topic was deleted here before the mirror had confirmed; erase in its cluster too, or delete its copy"}
+	if user != "" {
+		s.Detail += fmt.Sprintf("; the mirror belongs to the user %q", user)
+	}
+	return s
+}
 
 // ReportOf returns a mirror's last report on an erasure. The item is zero if there is none.
 func ReportOf(image *coord.Image, id, mirror string) (note wire.ErasureStatement, _ coord.Item) {
@@ -24,40 +34,52 @@ func ReportOf(image *coord.Image, id, mirror string) (note wire.ErasureStatement
 	return note, item
 }
 
-// AbandonedCopies names the mirrors of an erasure's deleted topics that have yet to confirm. They keep their copies,
-// and may never ask again. The Collector stores the result before it forgets those mirrors.
-func AbandonedCopies(image *coord.Image, h erased.Header) map[wire.ErasureStatement]string {
-	mirrors := map[wire.ErasureStatement]string{}
+// AbandonedCopies returns, by mirror, the statements on the copies of an erasure's deleted topics that it has yet to confirm.
+// Such a mirror keeps its copies, and may never ask again. The Collector stores the result before it forgets the mirror.
+func AbandonedCopies(image *coord.Image, h erased.Header) map[string][]wire.ErasureStatement {
+	mirrors := map[string][]wire.ErasureStatement{}
 	for p := range erased.Parts(image, h.ID) {
 		if p.PurgeTo != 0 || image.TopicByID(p.Partition.Topic) != nil {
 			continue
 		}
-		prefix := TopicPrefix(p.Partition.Topic)
-		for _, item := range slices.AppendSeq(slices.Collect(image.Items(FollowersTable, prefix)), image.Items(HoldsTable, prefix)) {
+		prefix, users := TopicPrefix(p.Partition.Topic), map[string]string{}
+		for item := range image.Items(HoldsTable, prefix) { // all that an older release leaves here
 			_, name := SplitKey(item.Key)
-			if report, stored := ReportOf(image, h.ID, name); stored.Version < h.Version || report.State > wire.ErasureRemains {
-				mirrors[wire.ErasureStatement{State: wire.ErasureRemains, Subject: CopySubject(p.Topic, name),
-					Detail: "the topic was deleted here before the mirror had confirmed; erase in its cluster too, or delete its copy"}] = name
+			users[name] = ""
+		}
+		for item := range image.Items(FollowersTable, prefix) {
+			_, name := SplitKey(item.Key)
+			users[name] = FollowerUser(item)
+		}
+		for name, user := range users {
+			report, stored := ReportOf(image, h.ID, name)
+			confirmed := stored.Version >= h.Version && report.State <= wire.ErasureRemains
+			if s := AbandonedCopy(p.Topic, name, user); !confirmed && !slices.Contains(mirrors[name], s) {
+				mirrors[name] = append(mirrors[name], s)
 			}
 		}
 	}
 	return mirrors
 }
 
-// AbandonedOps returns the operations that store the missing statements of AbandonedCopies, and
-// those that delete the mirrors' reports which would wait for ever.
-func AbandonedOps(image *coord.Image) (notes, reports []coord.Op) {
+// AbandonedOps stores the missing statements of AbandonedCopies. Those of each mirror follow the deletion of its
+// report, which might wait for ever. That deletion fails if the mirror has confirmed meanwhile.
+func AbandonedOps(image *coord.Image) (ops []coord.Op) {
 	for h := range erased.Headers(image) {
-		for statement, mirror := range AbandonedCopies(image, h) {
-			if !slices.Contains(erased.Notes(image, h.ID), statement) {
-				notes = append(notes, erased.NoteOp(h.ID, statement))
+		mirrors := AbandonedCopies(image, h)
+		for _, name := range slices.Sorted(maps.Keys(mirrors)) {
+			var notes []coord.Op
+			for _, s := range mirrors[name] {
+				op := erased.NoteOp(h.ID, s)
+				if _, stored := image.Get(op.Table, op.Key); !stored {
+					notes = append(notes, op)
+				}
 			}
-			if report, item := ReportOf(image, h.ID, mirror); report.State > wire.ErasureRemains {
-				reports = append(reports, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
+			if report, item := ReportOf(image, h.ID, name); len(notes) > 0 || report.State > wire.ErasureRemains {
+				ops = append(ops, coord.Op{Table: erased.NotesTable, Key: h.ID + "/" + MirrorSubject(name), Delete: true, Expect: cmp.Or(item.Version, coord.Absent)})
+				ops = append(ops, notes...)
 			}
 		}
 	}
-	slices.SortFunc(notes, compareOps)
-	slices.SortFunc(reports, compareOps)
-	return notes, slices.CompactFunc(reports, func(a, b coord.Op) bool { return a.Key == b.Key })
+	return ops
 }

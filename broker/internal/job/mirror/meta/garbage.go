@@ -86,8 +86,7 @@ func (c *Collector) run() {
 	}
 	ops := c.deletions()
 	if slices.ContainsFunc(ops, func(op coord.Op) bool { return op.Table == FollowersTable || op.Table == HoldsTable }) {
-		notes, reports := AbandonedOps(c.seen)
-		ops = erased.Fitting(slices.Concat(notes, reports, ops))
+		ops = erased.Fitting(append(AbandonedOps(c.seen), ops...))
 	}
 	if len(ops) > 0 {
 		c.s.Submit(coord.Put{Ops: ops}, func(coord.Result, error) {}) // the next run repeats it if need be

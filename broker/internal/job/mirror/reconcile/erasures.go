@@ -228,7 +228,7 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 	if len(resp.Erasures)+len(f.pending) == 0 {
 		f.version = resp.Version
 	}
-	return errors.Join(err, f.settle(co))
+	return errors.Join(err, f.settle(co, resp.Deleted))
 }
 
 const confirmedFormat = "%d records and %d copies; confirmed by all its replicas; " +
@@ -365,7 +365,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 
 // settle starts the last search for the copies of each erasure that the source has finished, once the mirror has caught up
 // with that. It waits for two cuts, since the checkpointer drops the old pages of delayed records when it takes the second.
-func (f *erasureFollower) settle(co *task.Coro) error {
+func (f *erasureFollower) settle(co *task.Coro, deleted []wire.TopicID) error {
 	var reached *time.Duration
 	var ops []coord.Op
 	for id, e := range f.pending {
@@ -373,12 +373,15 @@ func (f *erasureFollower) settle(co *task.Coro) error {
 			continue
 		}
 		if reached == nil {
-			reached = new(f.reached(co))
+			reached = new(f.reached(co, deleted))
 		}
 		switch h, _ := erased.Find(f.Image(), id); {
 		case *reached < e.since:
 		case !e.caughtUp:
 			e.caughtUp, e.since = true, f.Now().Mono+checkpoint.DropEvery
+		case h.Awaits == f.Name && h.Phase == erased.Swept:
+			h.Awaits, h.Phase, h.Settled = "", erased.Sweeping, true
+			ops = append(ops, h.Op())
 		case h.Awaits == f.Name:
 			h.Awaits, h.Phase = "", erased.Submitted
 			ops = append(ops, h.Op())
@@ -391,11 +394,9 @@ func (f *erasureFollower) settle(co *task.Coro) error {
 	return nil
 }
 
-// endedAfter is how long a complete copy must have failed before an erasure stops waiting for more of it.
-const endedAfter = 30 * time.Second
-
 // reached returns the time of the source's state that the mirror's cut, retries and dead letters have reached, or -1.
-func (f *erasureFollower) reached(co *task.Coro) time.Duration {
+// The copy of a deleted topic lags for ever. It has all that it will get, and the search here covers it.
+func (f *erasureFollower) reached(co *task.Coro, deleted []wire.TopicID) time.Duration {
 	asked := f.Now().Mono
 	status := Gather(co, f.Host, f.Image(), f.Record)
 	lags := []int64{0}
@@ -406,8 +407,7 @@ func (f *erasureFollower) reached(co *task.Coro) time.Duration {
 		lags = append(lags, status.Cut.AgeMillis)
 	}
 	for _, p := range status.Partitions {
-		// The copy of a deleted topic lags for ever. It has all that it will get, and the search here covers it.
-		ended := p.Error != "" && 0 <= p.SourceEnd && p.SourceEnd <= p.End && p.LagMillis >= endedAfter.Milliseconds() && len(status.Cut.Topics) > 0
+		ended := p.Error != "" && slices.Contains(deleted, p.SourceTopic)
 		if meta.IsHandlerTopic(p.Topic) && f.FailureOf(p.ID) == nil && !ended {
 			lags = append(lags, p.LagMillis, fetch.CurrentFor.Milliseconds())
 		}
