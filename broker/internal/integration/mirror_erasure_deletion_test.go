@@ -56,7 +56,9 @@ func (s *site) claimErased(login *wire.Credentials, mirror string, topic wire.To
 	defer conn.Close()
 	req, resp := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: mirror, Topics: []wire.TopicID{topic}}, new(wire.MirrorErasuresResponse)
 	s.must(conn.Do(s.ctx, req, resp))
-	s.want("offered erasures", len(resp.Erasures), 1)
+	if len(resp.Erasures) == 0 {
+		return false
+	}
 	req.Reports = []wire.ErasureReport{{ID: resp.Erasures[0].ID, Digest: resp.Erasures[0].Digest, State: wire.ErasureConfirmed}}
 	s.must(conn.Do(s.ctx, req, resp))
 	return resp.Erasures[0].Final
@@ -75,7 +77,7 @@ func TestMirrorErasesItsCopiesOfDeletedTopics(t *testing.T) {
 		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 		b.settle("dr")
 		b.Kill(1)
-		a.must(a.AddPartitions(a.ctx, "orders-grown", 2, true))
+		a.must(a.AddPartitions(a.ctx, "orders-grown", 2, false))
 		uncopied := record("orders-grown", "Mallory")
 		uncopied.Partition = 1
 		value(sendEvents(a.ctx, a.Client, wire.None, []client.Record{uncopied}))(a)
@@ -157,7 +159,7 @@ func TestOnlyItsOwnUserConfirmsTheCopyOfADeletedTopic(t *testing.T) {
 		id, mirror := eraseUnmirrored(a, b, "orders", spec)
 		a.drop("orders")
 		time.Sleep(time.Minute)
-		a.claimErased(&wire.Credentials{User: "reader", Password: "secret"}, mirror, topic)
+		a.want("another user's confirmation is final", a.claimErased(&wire.Credentials{User: "reader", Password: "secret"}, mirror, topic), false)
 		a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@", `user "dr"`)
 		b.Restart()
 		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@", "1 records")

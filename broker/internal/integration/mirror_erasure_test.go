@@ -13,7 +13,6 @@ import (
 	"github.com/teralog/teralog/broker"
 	"github.com/teralog/teralog/broker/internal/coordinator/share/queue"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
-	"github.com/teralog/teralog/broker/internal/job/mirror/checkpoint"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
@@ -130,14 +129,19 @@ func TestMirrorErasesAndConfirms(t *testing.T) {
 func TestMirrorConfirmsSoonAfterItsSource(t *testing.T) {
 	twoSites(t, 1, func(a, b *site) {
 		mirroredPerson(a, b)
+		b.must(b.PauseMirror(b.ctx, "dr"))
 		id := a.eraseValue("Mallory")
-		a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
 		b.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
-		began := time.Now()
-		a.confirms(id)
-		if took := time.Since(began); took >= checkpoint.DropEvery+2*queue.MaxCacheAge {
-			t.Errorf("the mirror has confirmed after %v", took)
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		var searching time.Duration
+		for range 60 {
+			time.Sleep(time.Second)
+			if h, _ := erased.Find(b.Broker(1).Image(), id); h.Phase < erased.Purging {
+				searching += time.Second
+			}
 		}
+		b.want("it has waited for the caches", searching >= queue.MaxCacheAge, false)
+		a.confirms(id)
 	})
 }
 

@@ -105,6 +105,15 @@ func NoteOp(id string, s wire.ErasureStatement) coord.Op {
 	return coord.Op{Table: NotesTable, Key: id + "/" + s.Subject, Value: value}
 }
 
+// Note returns an erasure's stored statement on a subject. The item is zero if there is none.
+func Note(image *coord.Image, id, subject string) (s wire.ErasureStatement, _ coord.Item) {
+	item, found := image.Get(NotesTable, id+"/"+subject)
+	if found {
+		_ = json.Unmarshal(item.Value, &s) // NoteOp has written it
+	}
+	return s, item
+}
+
 // Notes returns the stored statements of an erasure.
 func Notes(image *coord.Image, id string) (all []wire.ErasureStatement) {
 	for item := range image.Items(NotesTable, id+"/") {

@@ -91,8 +91,14 @@ type follower struct {
 }
 
 // keepsCopy reports whether a part is of a deleted topic that the follower has copied, and whose name it may read.
+// Once the registration is gone, the statement on that copy tells which user speaks for the mirror.
 func (f follower) keepsCopy(p erased.Part) bool {
-	return f.deleted[p.Partition.Topic] && p.PurgeTo == 0 && f.who.May(wire.OpRead, wire.ResourceTopic, p.Topic)
+	if !f.deleted[p.Partition.Topic] || p.PurgeTo != 0 || !f.who.May(wire.OpRead, wire.ResourceTopic, p.Topic) {
+		return false
+	}
+	own, anyones := meta.AbandonedCopy(p.Topic, f.name, f.who.Principal), meta.AbandonedCopy(p.Topic, f.name, "")
+	note, item := erased.Note(f.image, p.Erasure, own.Subject)
+	return item.Version == 0 || note == own || note == anyones || f.who.Superuser
 }
 
 // register returns the operations that store the follower's topics and role. They begin with the deletion of the notes that this outdates.
@@ -201,7 +207,7 @@ func (f follower) offer(req *wire.MirrorErasuresRequest, resp *wire.MirrorErasur
 }
 
 // clearAbandoned deletes the statements of meta.AbandonedCopies on the copies that the follower has erased after all.
-// A compacted copy may still have older values. Only the user who had registered the mirror, or a superuser, speaks for it.
+// A compacted copy may still have older values.
 func (f follower) clearAbandoned(id string) (ops []coord.Op) {
 	compacted := map[string]bool{} // by the name of each deleted topic
 	for p := range erased.Parts(f.image, id) {
@@ -209,12 +215,9 @@ func (f follower) clearAbandoned(id string) (ops []coord.Op) {
 			compacted[p.Topic] = compacted[p.Topic] || p.CompactTo > 0
 		}
 	}
-	for _, note := range erased.Notes(f.image, id) {
-		for topic := range compacted {
-			own := meta.AbandonedCopy(topic, f.name, f.who.Principal)
-			if !compacted[topic] && (note == own || note.Subject == own.Subject && f.who.Superuser) {
-				ops = append(ops, coord.Op{Table: erased.NotesTable, Key: id + "/" + note.Subject, Delete: true})
-			}
+	for _, topic := range slices.Sorted(maps.Keys(compacted)) {
+		if _, item := erased.Note(f.image, id, meta.AbandonedCopy(topic, f.name, "").Subject); item.Version != 0 && !compacted[topic] {
+			ops = append(ops, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
 		}
 	}
 	return ops
@@ -348,7 +351,7 @@ func ErasureStatements(image *coord.Image, h erased.Header) (all []wire.ErasureS
 	}
 	for _, statements := range meta.AbandonedCopies(image, h) {
 		for _, s := range statements {
-			if _, stored := image.Get(erased.NotesTable, h.ID+"/"+s.Subject); !stored {
+			if _, item := erased.Note(image, h.ID, s.Subject); item.Version == 0 {
 				all = append(all, s)
 			}
 		}

@@ -2,7 +2,6 @@ package meta
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,12 +25,8 @@ func AbandonedCopy(topic, mirror, user string) wire.ErasureStatement {
 }
 
 // ReportOf returns a mirror's last report on an erasure. The item is zero if there is none.
-func ReportOf(image *coord.Image, id, mirror string) (note wire.ErasureStatement, _ coord.Item) {
-	item, found := image.Get(erased.NotesTable, id+"/"+MirrorSubject(mirror))
-	if found {
-		_ = json.Unmarshal(item.Value, &note) // erased.NoteOp has written it
-	}
-	return note, item
+func ReportOf(image *coord.Image, id, mirror string) (wire.ErasureStatement, coord.Item) {
+	return erased.Note(image, id, MirrorSubject(mirror))
 }
 
 // AbandonedCopies returns, by mirror, the statements on the copies of an erasure's deleted topics that it has yet to confirm.
@@ -70,9 +65,8 @@ func AbandonedOps(image *coord.Image) (ops []coord.Op) {
 		for _, name := range slices.Sorted(maps.Keys(mirrors)) {
 			var notes []coord.Op
 			for _, s := range mirrors[name] {
-				op := erased.NoteOp(h.ID, s)
-				if _, stored := image.Get(op.Table, op.Key); !stored {
-					notes = append(notes, op)
+				if _, item := erased.Note(image, h.ID, s.Subject); item.Version == 0 {
+					notes = append(notes, erased.NoteOp(h.ID, s))
 				}
 			}
 			if report, item := ReportOf(image, h.ID, name); len(notes) > 0 || report.State > wire.ErasureRemains {

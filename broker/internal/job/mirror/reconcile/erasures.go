@@ -379,7 +379,7 @@ func (f *erasureFollower) settle(co *task.Coro, deleted []wire.TopicID) error {
 		case *reached < e.since:
 		case !e.caughtUp:
 			e.caughtUp, e.since = true, f.Now().Mono+checkpoint.DropEvery
-		case h.Awaits == f.Name && h.Phase == erased.Swept:
+		case h.Awaits == f.Name && h.Phase >= erased.Purging:
 			h.Awaits, h.Phase, h.Settled = "", erased.Sweeping, true
 			ops = append(ops, h.Op())
 		case h.Awaits == f.Name:
