@@ -145,3 +145,27 @@ func TestSavedHighWatermark(t *testing.T) {
 	r.must(r.dir.TruncateLog(r.log, 8))
 	requireSaved(5)
 }
+
+func TestCheckpointSyncsItsFolderOnce(t *testing.T) {
+	for _, newEpoch := range []bool{false, true} {
+		for _, producer := range []wire.ProducerID{0, 7} { // the second needs a snapshot
+			disk := vfs.NewMemFS(1)
+			l, _ := swapLog(t, disk)
+			if newEpoch {
+				noError(t, l.SetEpoch(1))
+			}
+			mustAppend(t, l, 1, maker{value: 3000, producer: producer}.batch(t)) // in a new segment
+			_, err := l.Flush()
+			noError(t, err)
+			syncs := 0
+			disk.AfterOp(func(op vfs.Op) {
+				if op.Kind == vfs.OpSyncDir {
+					syncs++
+				}
+			})
+			if p := mustPoint(t, l); syncs != 1 || (p.Snapshot > 0) != (producer != 0) {
+				t.Errorf("new epoch %t, producer %d: %d fsyncs of the folder, snapshot at %d", newEpoch, producer, syncs, p.Snapshot)
+			}
+		}
+	}
+}
