@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/teralog/teralog/sim/testenv"
@@ -267,5 +268,29 @@ func TestFindTimeReportsAMissingSegment(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Compaction can remove a segment's first records. Its first batch then says nothing about the lost file before it.
+func TestFindTimeReportsAMissingSegmentBeforeACompactedOne(t *testing.T) {
+	m := vfs.NewMemFS(1)
+	l := newTestLog(t, m, Options{SegmentBytes: 4096})
+	noError(t, l.SetEpoch(0))
+	large := strings.Repeat("v", 3000)
+	for i, r := range []string{"a=" + large, "b=" + large, "c=old", "d=" + large, "c=" + large} {
+		if i == 1 || i == 2 {
+			noError(t, l.Roll())
+		}
+		mustAppend(t, l, int64(10*i+10), keyedBatch(t, wire.BuilderOptions{}, r))
+	}
+	compactAll(t, l, CompactOptions{}, 100)
+	p := mustPoint(t, l)
+	if at, _, err := l.View().FindTime(AppendTime, 20, l.View().End(), nil); at != 1 || err != nil {
+		t.Fatalf("the whole log answers %d, %v", at, err)
+	}
+	noError(t, m.Remove(logName(1)))
+	v := reopen(t, m, l.o, &p).View()
+	if at, _, err := v.FindTime(AppendTime, 20, v.End(), nil); !errors.Is(err, wire.CodeCorrupt) {
+		t.Errorf("the answer was the lost offset 1, and is now %d, %v", at, err)
 	}
 }
