@@ -11,7 +11,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/erasure"
 	"github.com/teralog/teralog/broker/internal/job/erasure/sweeper"
 	"github.com/teralog/teralog/broker/internal/job/indexer"
-	"github.com/teralog/teralog/broker/internal/job/mirror/export"
 	"github.com/teralog/teralog/broker/internal/job/purge"
 	"github.com/teralog/teralog/broker/internal/job/tier"
 	"github.com/teralog/teralog/broker/internal/listener/relay"
@@ -57,7 +56,7 @@ func (b *Broker) purgeService() (service, error) {
 func (b *Broker) erasureService() (service, error) {
 	s := erasure.New(erasure.Config{Node: b.node, Work: b.work, Compactor: b.compactor, Purger: b.purger, Owners: b.security.OwnersIn})
 	s.Reporters = append(s.Reporters, b.backups.ErasureStatements)
-	s.Reporters = append(s.Reporters, export.ErasureStatements)
+	s.Reporters = append(s.Reporters, b.mirrors.Source.ErasureStatements)
 	s.Sweep = sweeper.Sweeper{Relay: relay.Relay{Node: b.node, Peers: b.node.Net()}, NewID: b.env.NewID}.Run
 	s.Appending = b.mirrors.Erased.Appending
 	b.erasures = s

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"math"
@@ -41,12 +42,10 @@ func batchTime(c Clock, b wire.Batch) int64 {
 // is no end of it), or fails with ErrMemory.
 func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget) (wire.Offset, int64, error) {
 	bound = min(bound, v.End())
-	var lost error // no index shows the times of a lost file
+	var lost error
 	for i, end := v.holds(v.start), v.start; i <= len(v.sealed); i++ {
 		s, x := v.picture(i)
-		if next := min(s.base, bound); lost == nil && end < next {
-			lost = v.home.damage.within(end, next)
-		}
+		lost = cmp.Or(lost, v.lostBetween(end, min(s.base, bound)))
 		if s.base >= bound {
 			break
 		}
@@ -73,8 +72,10 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 			return -1, 0, err
 		}
 		if at >= 0 {
-			if c == AppendTime && at > s.base {
-				lost = nil
+			if lost != nil && c == AppendTime {
+				if first, _, err := v.findTimeIn(s, x, c, math.MinInt64, memory); err == nil && first < at {
+					lost = nil
+				}
 			}
 			if at >= bound || lost != nil {
 				break
@@ -83,6 +84,14 @@ func (v *View) FindTime(c Clock, t int64, bound wire.Offset, memory *mem.Budget)
 		}
 	}
 	return -1, 0, lost
+}
+
+// lostBetween returns the damage between one segment's end and the next one's base. No index shows its times.
+func (v *View) lostBetween(end, base wire.Offset) error {
+	if end >= base {
+		return nil
+	}
+	return v.home.damage.within(end, base)
 }
 
 // findTimeIn is FindTime within one segment.
@@ -212,11 +221,15 @@ var ErrMemory error = &wire.Error{Code: wire.CodeBusy, Message: "no memory to de
 func (v *View) FindGreatest(bound wire.Offset, memory *mem.Budget) (wire.Offset, int64, error) {
 	bound = min(bound, v.End())
 	best := int64(math.MinInt64)
-	for i := v.holds(v.start); i <= len(v.sealed); i++ {
+	for i, end := v.holds(v.start), v.start; i <= len(v.sealed); i++ {
 		s, x := v.picture(i)
+		if lost := v.lostBetween(end, min(s.base, bound)); lost != nil {
+			return -1, 0, lost
+		}
 		if s.base >= bound {
 			break
 		}
+		end = max(end, x.End())
 		greatest := x.MaxTime()
 		if s.base < v.start || x.End() > bound {
 			var err error

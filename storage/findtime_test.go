@@ -253,6 +253,9 @@ func TestFindTimeReportsAMissingSegment(t *testing.T) {
 		v := reopen(t, damaged, l.o, &p).View()
 		for _, clock := range []Clock{EventTime, AppendTime} {
 			for bound := range whole.End() + 1 {
+				if at, _, err := v.FindGreatest(bound, nil); errors.Is(err, wire.CodeCorrupt) != (lost < bound) {
+					t.Errorf("without offset %d, the greatest time below %d is at %d, %v", lost, bound, at, err)
+				}
 				for at := int64(5); at < 60; at += 5 {
 					want, _, err := whole.FindTime(clock, at, bound, nil)
 					noError(t, err)

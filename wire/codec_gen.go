@@ -4284,6 +4284,7 @@ func (m *MirrorErasuresResponse) AppendTo(dst []byte, v Version) []byte {
 	for j := range m.Deleted {
 		dst = Append64(dst, m.Deleted[j])
 	}
+	dst = AppendBool(dst, m.Withheld)
 	return dst
 }
 
@@ -4297,6 +4298,7 @@ func (m *MirrorErasuresResponse) Decode(r *Reader, v Version) {
 	for j := range m.Deleted {
 		m.Deleted[j] = TopicID(r.U64())
 	}
+	m.Withheld = r.Bool()
 }
 
 func (*MirroredErasure) least() int { return 23 }

@@ -56,6 +56,7 @@ type MirrorErasuresResponse struct {
 	Erasures []MirroredErasure
 	Records  []ErasedRecord
 	Deleted  []TopicID // those of the request's Topics that the source has deleted or moved to the trash
+	Withheld bool      // an erasure is left out, since the caller has lost the right to read its topics
 }
 
 // A MirroredErasure is what concerns a standby of an erasure. If the request has reported the same Digest, only ID, Digest and Final are set.

@@ -12,7 +12,6 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/sim/testca"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
@@ -27,14 +26,14 @@ var (
 	compactPolicy = wire.Setting{Key: "cleanup.policy", Value: "compact"}
 )
 
-// abandoned returns the subjects in a receipt that name a mirror's copy of a deleted topic, without the mirror's cluster.
-func (s *site) abandoned(id string) (subjects []string) {
+// orphans returns the topics whose copies a standby's receipt names.
+func (s *site) orphans(id string) (topics []string) {
 	for _, statement := range value(s.Operator().DescribeErasure(s.ctx, id))(s).Statements {
-		if subject, _, _ := strings.Cut(statement.Subject, "@"); strings.Contains(subject, " in mirror ") && statement.State == wire.ErasureRemains {
-			subjects = append(subjects, subject)
+		if topic, ok := strings.CutPrefix(statement.Subject, "copy of "); ok && statement.State == wire.ErasureRemains {
+			topics = append(topics, topic)
 		}
 	}
-	return subjects
+	return topics
 }
 
 // eraseUnmirrored copies a topic to b, stops b, and finishes an erasure in a. It returns the mirror's name there.
@@ -45,23 +44,8 @@ func eraseUnmirrored(a, b *site, topic string, spec wire.MirrorSpec) (id, mirror
 	b.Kill(1)
 	id = a.eraseIn("Mallory", topic)
 	a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
-	_, mirror, _ = meta.ReadFollower(slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))[0])
+	mirror = meta.ReadFollower(slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))[0]).Mirror
 	return id, mirror
-}
-
-// claimErased does what a mirror does that has erased its copy of a topic, and reports whether the source has called that final.
-func (s *site) claimErased(login *wire.Credentials, mirror string, topic wire.TopicID) (final bool) {
-	s.t.Helper()
-	conn := value(rpc.Dial(s.ctx, s.Net, s.addrs[0], rpc.DialOptions{Credentials: login}))(s)
-	defer conn.Close()
-	req, resp := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: mirror, Topics: []wire.TopicID{topic}}, new(wire.MirrorErasuresResponse)
-	s.must(conn.Do(s.ctx, req, resp))
-	if len(resp.Erasures) == 0 {
-		return false
-	}
-	req.Reports = []wire.ErasureReport{{ID: resp.Erasures[0].ID, Digest: resp.Erasures[0].Digest, State: wire.ErasureConfirmed}}
-	s.must(conn.Do(s.ctx, req, resp))
-	return resp.Erasures[0].Final
 }
 
 func TestMirrorErasesItsCopiesOfDeletedTopics(t *testing.T) {
@@ -86,58 +70,53 @@ func TestMirrorErasesItsCopiesOfDeletedTopics(t *testing.T) {
 			a.drop(topic)
 		}
 		time.Sleep(time.Minute)
-		a.want("named copies", a.abandoned(id), "[orders-compacted in mirror dr orders-grown in mirror dr orders-plain in mirror dr]")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@")
 		b.Restart()
-		a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "4 records")
-		a.want("copies that may have older values", a.abandoned(id), "[orders-compacted in mirror dr]")
+		a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of orders-")
+		b.want("named copies", b.orphans(id), topics[1:])
 		b.wantOnDisk("Mallory", false)
 	})
 }
 
-func TestReceiptIsConfirmedOnceTheCopyOfADeletedTopicIsErased(t *testing.T) {
+func TestSourceRemembersAMirrorOfADeletedTopicAsLongAsItsCopy(t *testing.T) {
+	testenv.Medium(t)
+	for _, goneForGood := range []bool{false, true} {
+		twoSites(t, 1, func(a, b *site) {
+			a.set("orders", noTrash.Key, noTrash.Value)
+			id, mirror := eraseUnmirrored(a, b, "orders", a.spec("dr"))
+			a.drop("orders")
+			time.Sleep(time.Minute)
+			a.wantReceipt(id, wire.ErasureUnconfirmed, "teralog mirror delete "+mirror)
+			if goneForGood {
+				a.must(a.DeleteMirror(a.ctx, mirror))
+				b.Restart() // it has no registration left, and so cannot confirm
+				time.Sleep(time.Minute)
+				a.wantReceipt(id, wire.ErasureRemains, mirror, "deleted here")
+			} else {
+				b.Restart()
+				a.wantReceipt(id, wire.ErasureRemains, mirror, "copy of orders")
+				b.wantOnDisk("Mallory", false)
+				b.drop("orders")
+				time.Sleep(time.Minute)
+			}
+			a.want("registrations", a.Broker(1).Image().TableLen(meta.FollowersTable), 0)
+			a.create("orders", 1)
+			a.must(a.write("orders", "Oscar"))
+			a.confirms(a.eraseValue("Oscar"))
+		})
+	}
+}
+
+func TestDeletionOfATopicLeavesAConfirmedReceiptAlone(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
-		a.set("orders", noTrash.Key, noTrash.Value)
-		id, _ := eraseUnmirrored(a, b, "orders", a.spec("dr"))
+		mirroredPerson(a, b)
+		id := a.eraseValue("Mallory")
+		a.confirms(id)
 		a.drop("orders")
-		late := meta.AbandonedOps(a.Broker(1).Image())
 		time.Sleep(time.Minute)
-		a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@")
-		b.Restart()
-		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@")
-		b.wantOnDisk("Mallory", false)
-		a.want("a delayed statement", wire.CodeOf(a.submit(coord.Put{Ops: late})), wire.CodeConflict)
+		a.confirms(id)
 	})
-}
-
-// The source forgets a deleted topic's mirrors some seconds later. Nothing that happens meanwhile may lose their copies.
-func TestReceiptNamesTheCopyOfATopicThatWasJustDeleted(t *testing.T) {
-	testenv.Medium(t)
-	for _, unregistered := range []bool{false, true} { // an older release leaves only a hold
-		for _, deletesMirror := range []bool{false, true} {
-			twoSites(t, 1, func(a, b *site) {
-				topic := a.create("orders-compacted", 1, noTrash, compactPolicy)
-				id, mirror := eraseUnmirrored(a, b, "orders-compacted", a.spec("dr"))
-				a.want("holds", a.Broker(1).Image().TableLen(meta.HoldsTable), 1)
-				for item := range a.Broker(1).Image().Items(meta.FollowersTable, "") {
-					if unregistered || !strings.HasPrefix(item.Key, meta.TopicPrefix(topic)) {
-						a.must(a.submit(coord.Put{Ops: []coord.Op{{Table: meta.FollowersTable, Key: item.Key, Delete: true}}}))
-					}
-				}
-				a.drop("orders-compacted")
-				if deletesMirror {
-					a.must(a.DeleteMirror(a.ctx, mirror))
-				} else {
-					a.want("a confirmation is final", a.claimErased(nil, mirror, topic), false)
-				}
-				a.want("named at once", a.abandoned(id), "[orders-compacted in mirror dr]")
-				time.Sleep(time.Minute)
-				a.want("a confirmation is final", a.claimErased(nil, mirror, topic), true)
-				a.want("named for good", a.abandoned(id), "[orders-compacted in mirror dr]")
-				a.want("what is left of the mirror", a.Broker(1).Image().TableLen(meta.HoldsTable)+a.Broker(1).Image().TableLen(meta.FollowersTable), 0)
-			})
-		}
-	}
 }
 
 func TestOnlyItsOwnUserConfirmsTheCopyOfADeletedTopic(t *testing.T) {
@@ -159,10 +138,13 @@ func TestOnlyItsOwnUserConfirmsTheCopyOfADeletedTopic(t *testing.T) {
 		id, mirror := eraseUnmirrored(a, b, "orders", spec)
 		a.drop("orders")
 		time.Sleep(time.Minute)
-		a.want("another user's confirmation is final", a.claimErased(&wire.Credentials{User: "reader", Password: "secret"}, mirror, topic), false)
-		a.wantReceipt(id, wire.ErasureRemains, "orders in mirror dr@", `user "dr"`)
+		conn := value(rpc.Dial(a.ctx, network, a.addrs[0], rpc.DialOptions{Credentials: &wire.Credentials{User: "reader", Password: "secret"}}))(a)
+		defer conn.Close()
+		req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: mirror, Topics: []wire.TopicID{topic}}
+		a.fails(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)), "another user has registered")
+		a.must(a.DeleteACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead})) // as with the topic
 		b.Restart()
-		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@", "1 records")
+		a.wantReceipt(id, wire.ErasureRemains, mirror, "copy of orders")
 		b.wantOnDisk("Mallory", false)
 	})
 }
@@ -183,7 +165,7 @@ func TestHeldCopyOfADeletedTopicCausesNoWrites(t *testing.T) {
 		a.want("the version of the notes", a.Broker(1).Image().TableVersion(erased.NotesTable), before)
 		a.wantReceipt(id, wire.ErasureHeld, "mirror dr@")
 		b.set("orders-deleted", "hold", "off")
-		a.wantReceipt(id, wire.ErasureConfirmed, "mirror dr@")
+		a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of orders-deleted")
 		b.wantOnDisk("Mallory", false)
 	})
 }
@@ -205,7 +187,14 @@ func TestErasureEndsBesideTheCopyOfDeletedRetriesOrLetters(t *testing.T) {
 					a.drop(topic)
 					b.Restart()
 					id := a.eraseValue("Mallory")
-					a.wantReceipt(id, map[string]wire.ErasureState{"none": wire.ErasureConfirmed, "1h": wire.ErasureRemains}[trash], "mirror dr@", "confirmed by all its replicas")
+					switch {
+					case wire.IsRetryTopic(topic): // its last cut may have pending retries
+						a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of "+topic)
+					case trash == "none":
+						a.confirms(id)
+					default:
+						a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "confirmed by all its replicas")
+					}
 					b.want("a mirrored copy", strings.Contains(b.values(topic), "Mallory"), false)
 				})
 			})

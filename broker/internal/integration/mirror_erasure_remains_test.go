@@ -183,7 +183,7 @@ func TestReceiptKeepsNamingACompactedCopyAfterItsMirrorRegistersAgain(t *testing
 		b.Kill(1)
 		id := a.eraseIn("Mallory-new", "orders", "orders-compacted")
 		a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
-		_, mirror, _ := meta.ReadFollower(slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))[0])
+		mirror := meta.ReadFollower(slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))[0]).Mirror
 		a.must(a.DeleteMirror(a.ctx, mirror))
 		a.drop("orders-compacted")
 		b.Restart()

@@ -314,7 +314,7 @@ func TestMirroredErasuresNeedOnlyTheRightToRead(t *testing.T) {
 
 		a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "stranger", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead}))
 		registered := slices.Collect(a.Broker(1).Image().Items(meta.FollowersTable, ""))
-		_, name, _ := meta.ReadFollower(registered[0])
+		name := meta.ReadFollower(registered[0]).Mirror
 		req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: name, Topics: []wire.TopicID{orders}}
 		a.fails(conn.Do(a.ctx, req, new(wire.MirrorErasuresResponse)), "another user has registered")
 		a.want("registrations", a.Broker(1).Image().TableLen("mirror.followers"), 1)

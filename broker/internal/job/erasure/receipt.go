@@ -38,7 +38,7 @@ func (s *Service) List(_ *admission.Caller, req *wire.ErasureRequest, reply func
 
 // Receipt returns an erasure with its statements, the most pressing first.
 func (s *Service) Receipt(image *coord.Image, h erased.Header) wire.Erasure {
-	e := wire.Erasure{ID: h.ID, User: h.User, Reference: h.Reference, Created: h.Created, Topics: h.Topics, Copies: h.Cancelled + h.Discarded}
+	e := wire.Erasure{ID: h.ID, User: h.User, Reference: h.Reference, Created: h.Created, Topics: h.Topics, Copies: h.Cancelled}
 	byPartition := map[wire.PartitionID][]erased.Part{}
 	for p := range erased.Parts(image, h.ID) {
 		byPartition[p.Partition] = append(byPartition[p.Partition], p)

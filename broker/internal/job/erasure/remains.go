@@ -29,7 +29,7 @@ func (w *replicaWorker) quarantineNotes(image *coord.Image, parts ...erased.Part
 			case id == p.Partition:
 			case t == nil: // it may have had the same name
 				of = "a deleted topic"
-			case p.Partition == erased.NoPartition && w.concerns(image, p.Erasure, t) && !hasPart(image, p.Erasure, id),
+			case p.Partition == erased.NoPartition && w.concerns(image, p.Erasure, t) && !w.hasPart(image, p.Erasure, id),
 				p.Partition.Topic == coord.DelaysTopic && w.concerns(image, p.Erasure, t): // a failback puts delayed records beside their coordinator's log
 				of = t.Name
 			default:
@@ -46,10 +46,10 @@ func (w *replicaWorker) quarantineNotes(image *coord.Image, parts ...erased.Part
 	return ops, nil
 }
 
-// hasPart reports whether an erasure has work in a partition, whose replicas then name their files themselves.
-func hasPart(image *coord.Image, erasure string, id wire.PartitionID) bool {
+// hasPart reports whether this node has checked a part of an erasure in a partition, and so has named its files there.
+func (w *replicaWorker) hasPart(image *coord.Image, erasure string, id wire.PartitionID) bool {
 	for p := range erased.Parts(image, erasure) {
-		if p.Partition == id {
+		if p.Partition == id && slices.Contains(p.Nodes, w.Node.ID()) {
 			return true
 		}
 	}

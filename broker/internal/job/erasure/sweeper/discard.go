@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/api/manageapi"
 	"github.com/teralog/teralog/internal/base/task"
@@ -34,8 +35,9 @@ type discard struct {
 	leaving []*sweptErasure // the owner of each that it leaves out
 }
 
-// discard trims a dead-letter topic up to its present end, and keeps the letters of other records.
-func (w *sweep) discard(co *task.Coro, t *coord.Topic) error {
+// discard trims a dead-letter topic up to its present end, and keeps the letters of other records. The erased letters' parts
+// are for mirrors and backups. Before the rewrite they would hide a letter from it, and after the trim a crash would lose them.
+func (w *sweep) discard(co *task.Coro, t *coord.Topic, letters []erased.Part) error {
 	if t.Config.Held() {
 		return errHeld
 	}
@@ -47,7 +49,8 @@ func (w *sweep) discard(co *task.Coro, t *coord.Topic) error {
 	if err := d.audit(co); err != nil {
 		return err
 	}
-	err := co.Steps(d.rewrite, d.trim)
+	addParts := func(co *task.Coro) error { return w.Put(co, erased.AddOps(w.Node.Image(), letters)) }
+	err := co.Steps(d.rewrite, addParts, d.trim)
 	if d.report.Ended = true; err != nil {
 		d.report.Code, d.report.Error = wire.CodeOf(err), fmt.Sprintf("%.500v", err)
 	}

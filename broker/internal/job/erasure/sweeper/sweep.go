@@ -140,16 +140,24 @@ func (w *sweep) sweepTopic(co *task.Coro, t *coord.Topic) error {
 	for n := range int32(len(t.States)) {
 		id := wire.PartitionID{Topic: t.ID, Partition: n}
 		stored, err := w.search(co, id)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case len(stored) > 0 && n == 0 && wire.IsDeadLetterTopic(t.Name) && t.Config.Mirror == coord.MirrorNone: // a copy or a sealed topic takes no writes
-			if err := w.discard(co, t); err != nil {
-				return err
+		}
+		discards := n == 0 && wire.IsDeadLetterTopic(t.Name) && t.Config.Mirror == coord.MirrorNone // a copy or a sealed topic takes no writes
+		var letters []erased.Part
+		for _, e := range w.erasures {
+			if len(stored[e]) == 0 {
+				continue
 			}
-		default:
-			for e, records := range stored {
-				e.parts = append(e.parts, erased.NewParts(erased.Part{Erasure: e.ID, Partition: id, Topic: t.Name}, records)...)
+			if parts := erased.NewParts(erased.Part{Erasure: e.ID, Partition: id, Topic: t.Name}, stored[e]); discards {
+				letters = append(letters, parts...)
+			} else {
+				e.parts = append(e.parts, parts...)
+			}
+		}
+		if len(letters) > 0 {
+			if err := w.discard(co, t, letters); err != nil {
+				return err
 			}
 		}
 	}

@@ -84,7 +84,7 @@ func RemoteMirrors(image *coord.Image, name string) (all []wire.MirrorStatus) {
 
 // DropHolds forgets a remote mirror, whose name is of the form mirror@cluster.
 func (s *Source) DropHolds(co *task.Coro, image *coord.Image, name string, submit host.Submit) error {
-	ops := forgetOps(image, name)
+	ops := s.followersIn(image).forgetOps(name)
 	for item := range image.Items(meta.HoldsTable, "") {
 		if _, holder := meta.SplitKey(item.Key); holder == name {
 			ops = append(ops, coord.Op{Table: meta.HoldsTable, Key: item.Key, Delete: true})

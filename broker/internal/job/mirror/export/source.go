@@ -18,7 +18,8 @@ type Source struct {
 	*host.Host
 	access.Server
 	served      sourceSessions
-	registering atomic.Bool // a command of registerUnnamed is under way
+	registering atomic.Bool                   // a command of registerUnnamed is under way
+	followers   atomic.Pointer[followerIndex] // of the image that was last asked for
 }
 
 // New returns one without sessions.

@@ -18,11 +18,12 @@ func (s *Source) registerUnnamed(who *admission.Caller, results []wire.FetchResu
 	image, seen := s.Image(), map[wire.TopicID]bool{}
 	var ops []coord.Op
 	for _, r := range results {
-		if r.Code != wire.CodeOK || seen[r.Topic] || r.Topic < wire.FirstUserTopic {
+		t := image.TopicByID(r.Topic)
+		if r.Code != wire.CodeOK || seen[r.Topic] || r.Topic < wire.FirstUserTopic || t == nil {
 			continue
 		}
 		seen[r.Topic] = true
-		op := followerOp(r.Topic, unnamedMirror, wire.FollowerTooOld, 0, who)
+		op := meta.Follower{Topic: t.ID, TopicName: t.Name, Mirror: unnamedMirror, Role: wire.FollowerTooOld, User: who.Principal}.Op()
 		if _, known := image.Get(op.Table, op.Key); !known {
 			ops = append(ops, op)
 		}
@@ -35,8 +36,4 @@ func (s *Source) registerUnnamed(who *admission.Caller, results []wire.FetchResu
 // mayLackRegistration reports whether such a mirror's session must end between two images, so that it names its topics again.
 func mayLackRegistration(old, image *coord.Image) bool {
 	return image.Level() != old.Level() || image.TableVersion(meta.FollowersTable) != old.TableVersion(meta.FollowersTable)
-}
-
-func followerOp(id wire.TopicID, name string, role wire.FollowerRole, record int64, who *admission.Caller) coord.Op {
-	return coord.Op{Table: meta.FollowersTable, Key: meta.TopicPrefix(id) + name, Value: append(wire.Append64([]byte{byte(role)}, record), who.Principal...)}
 }

@@ -7,22 +7,38 @@ import (
 	"github.com/teralog/teralog/wire"
 )
 
-// FollowersTable holds, on a source, the role and version of other clusters' mirrors by "topic id/mirror@cluster".
+// FollowersTable holds, on a source, a Follower by "topic id/mirror@cluster". An item outlasts its topic, as the mirror's copy does.
 //
-//	| role u8 | the version of the mirror's record when it took that role i64 | its user |
+//	| role u8 | record i64 | topic's name string | user |
 const FollowersTable = "mirror.followers"
 
 // SourceSubject is that of the statement with which a standby's receipt waits for its source.
 const SourceSubject = "the mirror's source"
 
-// ReadFollower decodes an item of FollowersTable.
-func ReadFollower(item coord.Item) (topic wire.TopicID, mirror string, role wire.FollowerRole) {
-	topic, mirror = SplitKey(item.Key)
-	return topic, mirror, wire.FollowerRole(item.Value[0])
+// A Follower is the registration of another cluster's mirror for one topic.
+type Follower struct {
+	Topic     wire.TopicID
+	TopicName string
+	Mirror    string
+	Role      wire.FollowerRole
+	Record    int64  // the version of the mirror's record when it took that role
+	User      string // who has registered it
 }
 
-// FollowerUser returns the user who has registered an item of FollowersTable.
-func FollowerUser(item coord.Item) string { return string(item.Value[9:]) }
+// ReadFollower decodes an item of FollowersTable.
+func ReadFollower(item coord.Item) (f Follower) {
+	r := wire.NewReader(item.Value)
+	f.Topic, f.Mirror = SplitKey(item.Key)
+	f.Role, f.Record, f.TopicName = wire.FollowerRole(r.U8()), r.I64(), r.String()
+	f.User = string(item.Value[len(item.Value)-r.Left():])
+	return f
+}
+
+// Op stores f unconditionally.
+func (f Follower) Op() coord.Op {
+	value := wire.AppendString(wire.Append64([]byte{byte(f.Role)}, f.Record), f.TopicName)
+	return coord.Op{Table: FollowersTable, Key: TopicPrefix(f.Topic) + f.Mirror, Value: append(value, f.User...)}
+}
 
 // SameCluster reports whether two names of the form mirror@cluster have the same cluster.
 func SameCluster(a, b string) bool {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/broker/internal/base/work"
-	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/broker/internal/job/mirror/host"
 	"github.com/teralog/teralog/coord"
 )
@@ -15,7 +14,7 @@ import (
 const collectEvery = 5 * time.Second // while items of deleted topics exist
 
 // topicTables have keys that begin with a topic's id, except for LinksTable.
-var topicTables = []string{HoldsTable, FollowersTable, GapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.LostTailTable, coord.OverridesTable, LinksTable}
+var topicTables = []string{HoldsTable, GapsTable, coord.DoubtTable, splitsTable, coord.RewindTable, coord.CutTable, coord.LostTailTable, coord.OverridesTable, LinksTable}
 
 type itemKey struct{ table, key string }
 
@@ -84,11 +83,7 @@ func (c *Collector) run() {
 	if c.s.Controller() != c.s.Node {
 		return
 	}
-	ops := c.deletions()
-	if slices.ContainsFunc(ops, func(op coord.Op) bool { return op.Table == FollowersTable || op.Table == HoldsTable }) {
-		ops = erased.Fitting(append(AbandonedOps(c.seen), ops...))
-	}
-	if len(ops) > 0 {
+	if ops := c.deletions(); len(ops) > 0 {
 		c.s.Submit(coord.Put{Ops: ops}, func(coord.Result, error) {}) // the next run repeats it if need be
 	}
 }

@@ -44,10 +44,14 @@ func (l Link) Update() coord.Op {
 	return op
 }
 
-// ReadLink returns false if the link's topic has been deleted.
-func ReadLink(image *coord.Image, item coord.Item) (l Link, ok bool) {
+// ReadLink returns false if the link's topic has been deleted, or is in the trash.
+func ReadLink(image *coord.Image, item coord.Item) (Link, bool) {
+	return readLink(item, image.Topic(item.Key))
+}
+
+func readLink(item coord.Item, t *coord.Topic) (l Link, ok bool) {
 	r := wire.NewReader(item.Value)
-	l = Link{Mirror: r.String(), Source: wire.TopicID(r.U64()), Local: wire.TopicID(r.U64()), Topic: image.Topic(item.Key), Version: item.Version}
+	l = Link{Mirror: r.String(), Source: wire.TopicID(r.U64()), Local: wire.TopicID(r.U64()), Topic: t, Version: item.Version}
 	if l.Local < wire.FirstUserTopic {
 		l.Local, l.VoidsDelays = 0, delay.Void(l.Local)
 	}
@@ -60,9 +64,16 @@ func ReadLink(image *coord.Image, item coord.Item) (l Link, ok bool) {
 }
 
 // LinksOf returns a mirror's topics by name.
-func LinksOf(image *coord.Image, mirror string) (all []Link) {
+func LinksOf(image *coord.Image, mirror string) []Link { return linksOf(image, mirror, image.Topic) }
+
+// StoredLinksOf is LinksOf with the topics in the trash.
+func StoredLinksOf(image *coord.Image, mirror string) []Link {
+	return linksOf(image, mirror, image.AnyTopic)
+}
+
+func linksOf(image *coord.Image, mirror string, topic func(name string) *coord.Topic) (all []Link) {
 	for item := range image.Items(LinksTable, "") {
-		if l, ok := ReadLink(image, item); ok && l.Mirror == mirror {
+		if l, ok := readLink(item, topic(item.Key)); ok && l.Mirror == mirror {
 			all = append(all, l)
 		}
 	}

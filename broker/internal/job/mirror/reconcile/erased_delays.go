@@ -29,13 +29,16 @@ func (r *round) dropErasedDelays(co *task.Coro) error {
 	var notes []coord.Op
 	var drops []*peer.DropDelaysRequest
 	for h := range erased.Headers(image) {
-		if !r.Forced || h.Awaits != r.Name || !slices.ContainsFunc(h.Topics, func(name string) bool { return recovered(image.Topic(name)) }) {
+		if !r.Forced || !slices.ContainsFunc(h.Topics, func(name string) bool { return recovered(image.Topic(name)) }) {
 			continue
 		}
 		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "delayed records",
 			Detail: "the promotion has returned to an older state of the source, so one that was delivered there may be pending again; create the erasure again"}
-		if !slices.Contains(erased.Notes(image, h.ID), note) {
+		if h.Awaits == r.Name && !slices.Contains(erased.Notes(image, h.ID), note) {
 			notes = append(notes, erased.NoteOp(h.ID, note))
+		}
+		if h.Awaits != r.Name && !slices.ContainsFunc(erased.Notes(image, h.ID), isOrphan) { // the cut of a deleted topic stays as it was
+			continue
 		}
 		for p := range erased.Parts(image, h.ID) {
 			if t := image.TopicByID(p.Partition.Topic); recovered(t) && !t.Config.Held() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/job/mirror/meta"
 	"github.com/teralog/teralog/broker/internal/job/mirror/upstream"
 	"github.com/teralog/teralog/broker/internal/job/mirror/verify"
+	"github.com/teralog/teralog/broker/internal/security/ownership"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/feature"
 	"github.com/teralog/teralog/internal/base/task"
@@ -102,7 +104,7 @@ func (f *erasureFollower) update(co *task.Coro) error {
 			return err
 		}
 	}
-	all := meta.LinksOf(f.Image(), f.Name)
+	all := meta.StoredLinksOf(f.Image(), f.Name)
 	if len(all) > 0 || f.links != nil {
 		f.links = map[wire.TopicID]meta.Link{}
 	}
@@ -142,7 +144,7 @@ func (f *erasureFollower) roleFor(links []meta.Link) wire.FollowerRole {
 	}
 	for _, l := range links {
 		for item := range image.Items(meta.FollowersTable, meta.TopicPrefix(l.Topic.ID)) {
-			if _, name, role := meta.ReadFollower(item); role == wire.FollowerActive && f.inSource(name) {
+			if other := meta.ReadFollower(item); other.Role == wire.FollowerActive && f.inSource(other.Mirror) {
 				return wire.FollowerFailback
 			}
 		}
@@ -225,16 +227,46 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 		}
 	}
 	f.addWithdrawn(resp, before)
-	if len(resp.Erasures)+len(f.pending) == 0 {
+	if len(resp.Erasures)+len(f.pending) == 0 && !resp.Withheld { // the version does not show a change of rights
 		f.version = resp.Version
 	}
+	if failure := f.put(co, f.nameOrphans(resp.Deleted)); failure != nil {
+		f.pending = nil // so that no report lacks those statements
+		return failure
+	}
 	return errors.Join(err, f.settle(co, resp.Deleted))
+}
+
+const orphanDetail = "the source has deleted the topic, so this copy may have records that were not found; delete it"
+
+func isOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
+
+// nameOrphans returns the operations that name the copies of deleted topics in the receipts of the pending erasures.
+// Such a copy keeps older values, its last cut's delayed records, and records that the source could not search.
+func (f *erasureFollower) nameOrphans(deleted []wire.TopicID) (ops []coord.Op) {
+	image := f.Image()
+	for _, source := range deleted {
+		l, linked := f.links[source]
+		if !linked {
+			continue
+		}
+		name := l.Topic.Name
+		origins := append(ownership.LineageOf([]string{name}).Origins(name), name)
+		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "copy of " + name, Detail: orphanDetail}
+		for _, id := range slices.Sorted(maps.Keys(f.pending)) {
+			h, _ := erased.Find(image, id)
+			if _, stored := erased.Note(image, id, note.Subject); stored.Version == 0 && slices.ContainsFunc(h.Topics, func(t string) bool { return slices.Contains(origins, t) }) {
+				ops = append(ops, erased.NoteOp(id, note))
+			}
+		}
+	}
+	return ops
 }
 
 const confirmedFormat = "%d records and %d copies; confirmed by all its replicas; " +
 	"a record that only the mirror still has, such as one that its source had trimmed or expired, was not found and stays there"
 
-// addWithdrawn counts an erasure as final if it waits for the source, which no longer offers it. Its topics have been deleted there.
+// addWithdrawn counts an erasure as final if it waits for the source, which no longer offers it. Its topics are no longer mirrored.
 func (f *erasureFollower) addWithdrawn(resp *wire.MirrorErasuresResponse, before map[string]*followedErasure) {
 	offered, bytes := map[string]bool{}, 0
 	for _, e := range resp.Erasures {
@@ -243,7 +275,7 @@ func (f *erasureFollower) addWithdrawn(resp *wire.MirrorErasuresResponse, before
 			bytes += len(p.Data)
 		}
 	}
-	if resp.Version == 0 || meta.OfferIsFull(len(resp.Erasures), bytes) {
+	if resp.Version == 0 || resp.Withheld || meta.OfferIsFull(len(resp.Erasures), bytes) {
 		return
 	}
 	for h := range erased.Headers(f.Image()) {
