@@ -102,7 +102,7 @@ func (d *Dialer) respond(ctx context.Context, node wire.NodeID, req Request) (fr
 		hello.Node, hello.APIs, hello.MaxFrame = node, wire.APIs(), maxFrame
 		for i := range hello.APIs {
 			a := &hello.APIs[i]
-			a.Max = min(a.Max, d.relay.version(a.API))
+			a.Max = min(a.Max, d.relay.version(a.API, node))
 		}
 		local().Reply(&hello)
 		return frame

@@ -41,7 +41,7 @@ func (r Relay) CallOwn(co *task.Coro, to wire.NodeID, req, resp wire.Message) er
 }
 
 func (r Relay) call(wait waiter, as Identity, to wire.NodeID, req, resp wire.Message) error {
-	v := r.version(req.API())
+	v := r.version(req.API(), to)
 	frame, err := r.send(wait, to, Request{as, req.API(), v, req.AppendTo(nil, v)})
 	if err != nil {
 		return err

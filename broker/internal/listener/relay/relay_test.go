@@ -113,3 +113,16 @@ func TestVersionsBelowLevel7(t *testing.T) {
 		}
 	})
 }
+
+func TestNoVersionIsRelayedThatTheReleaseLacks(t *testing.T) {
+	const released = "-031310103000103000000000010042000003000011211000001220111000120000002100000" // the newest version of each API in 0.7.0, by number
+	for api, newest := range released {
+		api := wire.API(api)
+		if newest == '-' || api.IsPeer() {
+			continue
+		}
+		if got, want := (Relay{Node: new(fakeNode)}).version(api, 1), wire.Version(newest-'0'); got != want {
+			t.Errorf("%v is relayed in version %d, want %d", api, got, want)
+		}
+	}
+}

@@ -6,13 +6,14 @@ import (
 )
 
 // level6Versions has the clients' requests whose newest version a broker of level 6 lacks.
-var level6Versions = map[wire.API]wire.Version{wire.APIDescribeTopics: 3}
+var level6Versions = map[wire.API]wire.Version{wire.APIProduce: 1, wire.APIDescribeTopics: 3, wire.APIListDelays: 1, wire.APIMirrorFetch: 2}
 
-// version returns the newest version of an API that every broker understands. A relayed
+// version returns the newest version of an API that a broker understands. A relayed
 // request has no handshake of its own.
-func (r Relay) version(api wire.API) wire.Version {
-	if v, ok := level6Versions[api]; ok && r.Node.Image().Level() < feature.SafeTopicDefaults {
-		return v
+func (r Relay) version(api wire.API, to wire.NodeID) wire.Version {
+	v, differs := level6Versions[api]
+	if b := r.Node.Image().Broker(to); !differs || b != nil && b.MaxLevel >= feature.SafeTopicDefaults {
+		return api.MaxVersion()
 	}
-	return api.MaxVersion()
+	return v
 }
