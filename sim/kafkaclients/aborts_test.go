@@ -119,6 +119,9 @@ func TestAbortAfterLostBatch(t *testing.T) {
 		}
 		const timeout = 59 * time.Second // from a minute on, each write is flushed
 		all := []*doomedTxn{c.newDoomed(client, "commits", timeout, false), c.newDoomed(client, "gap", timeout, true), c.newDoomed(client, "forgotten", timeout, true)}
+		for _, d := range all {
+			c.teralog("", "topic alter "+d.topic+" -c flush=async") // else no acknowledged batch can be lost
+		}
 		beginAll(all)
 		all[0].do("send 0 doomed")
 		all[1].do("send 0 doomed")
