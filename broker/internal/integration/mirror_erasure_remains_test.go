@@ -71,7 +71,7 @@ func TestMirrorErasesOnceItMayReadAgain(t *testing.T) {
 	})
 }
 
-func TestReceiptNamesTheCopyOfAnEarlierTopicOfTheSameName(t *testing.T) {
+func TestErasureWaitsForTheCopyOfAnEarlierTopicOfTheSameName(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {
 		mirroredPerson(a, b)
@@ -79,7 +79,15 @@ func TestReceiptNamesTheCopyOfAnEarlierTopicOfTheSameName(t *testing.T) {
 		time.Sleep(time.Minute)
 		a.create("orders", 2)
 		a.must(a.write("orders", "Mallory"))
-		a.wantErasedOrNamed(a.eraseValue("Mallory"), b)
+		id := a.eraseValue("Mallory")
+		time.Sleep(time.Minute)
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@")
+		b.want("the mirror", b.status("dr").State, wire.MirrorFailed)
+		b.wantReceipt(id, wire.ErasureUnconfirmed, "copy of orders")
+		b.drop("orders")
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		a.wantErasedOrNamed(id, b)
+		b.wantOnDisk("Mallory", false)
 	})
 }
 
