@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/client/worker"
 )
 
 // Emit attaches records to the success of the handler that was given d.
@@ -144,7 +144,7 @@ func (em *emitter) writes(emitted [][]Record) (writes []worker.Write) {
 		if writes == nil {
 			writes = make([]worker.Write, len(emitted))
 		}
-		writes[i] = em.prepare(records)
+		writes[i] = em.Prepare(internalRecords(records))
 	}
 	return writes
 }

@@ -13,7 +13,7 @@ var (
 	// ErrIndefinite is wrapped by the error of a record that may be in the
 	// log, or may still appear there, although it was never acknowledged. Any
 	// other error of Produce means that the record will never be in the log.
-	ErrIndefinite = errors.New("the outcome is not known: the record may be in the log or appear later")
+	ErrIndefinite = retry.ErrIndefinite
 
 	// ErrUnanswered is wrapped by the error of an admin change that may have been
 	// applied although no broker confirmed it. Any other error means that it was not

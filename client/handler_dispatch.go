@@ -104,7 +104,7 @@ func (d *dispatcher) advance() {
 	for _, f := range posted {
 		f()
 	}
-	for len(d.queue) > 0 && d.running < d.o.Workers && d.ctx.Err() == nil && d.g.leased() && !d.emitter.full() {
+	for len(d.queue) > 0 && d.running < d.o.Workers && d.ctx.Err() == nil && d.g.leased() && !d.emitter.Full() {
 		w := popFront(&d.queue)
 		w.queued = false
 		if jobs := w.take(d.o.MaxBatch, &d.o.Retry); len(jobs) > 0 && !w.owner.draining {

@@ -3,14 +3,14 @@ package client
 import (
 	"time"
 
-	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/client/worker"
 )
 
 // startWrite ends the attempt at j only when its emitted records are stored. Until then j is
 // unfinished, which holds back its key and the commit.
 func (d *dispatcher) startWrite(j *job, records []Record) {
 	p := j.window.owner
-	j.write = d.emitter.prepare(records)
+	j.write = d.emitter.Prepare(internalRecords(records))
 	p.writing++
 	j.write.Start(func(err error) {
 		d.post(func() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/teralog/teralog/client/emit"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -21,10 +22,10 @@ type job struct {
 	key    keyHash
 	size   int
 
-	successor *job        // the next job with its key
-	timer     *time.Timer // while it waits for a retry
-	write     *emission   // while its emitted records are being stored
-	blocking  bool        // it holds up its window
+	successor *job           // the next job with its key
+	timer     *time.Timer    // while it waits for a retry
+	write     *emit.Emission // while its emitted records are being stored
+	blocking  bool           // it holds up its window
 	finished  bool
 	diverts   bool           // its move begins a diversion
 	erased    bool           // a failure finishes it

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/client/worker"
 	"github.com/teralog/teralog/internal/text/units"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -59,7 +59,7 @@ func (o *HandlerOptions) checkForQueue(rules wire.QueueRules) error {
 	return wire.Errorf(wire.CodeInvalidRequest, "group %q is a queue: %s", o.Group, why)
 }
 
-// A queueHost is one call of Handle on a queue. It implements worker.Host.
+// A queueHost is one call of Handle on a queue. It implements worker.BlockingHost.
 type queueHost struct {
 	c       *Client
 	o       HandlerOptions
@@ -102,8 +102,8 @@ func (m *queueMember) work(ctx context.Context, o HandlerOptions, rules wire.Que
 			close(drain)
 		})
 	}
-	return worker.Run(ctx, worker.Config{Host: host, Group: o.Group, Member: m.id, Workers: o.Workers, MaxBatch: o.MaxBatch,
-		Timeout: o.Timeout, RequestTimeout: c.o.RequestTimeout, Views: m.views, Drain: drain})
+	config := worker.Config{Group: o.Group, Member: m.id, Workers: o.Workers, MaxBatch: o.MaxBatch, Timeout: o.Timeout, RequestTimeout: c.o.RequestTimeout}
+	return worker.Run(ctx, config, host, m.views, drain)
 }
 
 func (h *queueHost) Close() error {
@@ -128,7 +128,7 @@ func (h *queueHost) Suspect() { h.member.suspect() }
 
 func (h *queueHost) Trouble(err error) { h.c.causes.set(&h.cause, err) }
 
-func (h *queueHost) Full() bool { return h.emitter.full() }
+func (h *queueHost) Full() bool { return h.emitter.Full() }
 
 func (h *queueHost) Handle(ctx context.Context, records []worker.Record, done func([]error, []worker.Write)) {
 	if records[0].Omitted {

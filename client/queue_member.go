@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
-	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/client/worker"
 	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 )

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/teralog/teralog/client"
-	"github.com/teralog/teralog/client/internal/worker"
+	"github.com/teralog/teralog/client/worker"
 	"github.com/teralog/teralog/wire"
 )
 

@@ -12,6 +12,8 @@ import (
 var (
 	// ErrTimeout is exported by package client.
 	ErrTimeout = errors.New("delivery timeout")
+	// ErrIndefinite is exported by package client.
+	ErrIndefinite = errors.New("the outcome is not known: the record may be in the log or appear later")
 	// ErrNoLeader is the cause of a wait for an election.
 	ErrNoLeader = wire.Errorf(wire.CodeOffline, "the partition has no leader")
 )

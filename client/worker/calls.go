@@ -14,25 +14,27 @@ const (
 	maxBuffered = 100 * time.Millisecond
 )
 
-// A call is one run of the handler, for at most Config.MaxBatch jobs with different keys.
-type call struct {
-	jobs    []*job
-	records []Record // parallel to jobs; the handler's copy
-	repeats bool     // one of them has been delivered before
+// A Call is one run of the handler, for at most Config.MaxBatch jobs with different keys.
+type Call struct {
+	Records []Record // the handler's copy
+
+	jobs    []*job // parallel to Records
+	repeats bool   // one of them has been delivered before
 	started time.Time
 	ctx     callContext
 }
 
-// A runner is a goroutine that makes one call after the other, and so keeps the stack that the handler needs.
-type runner chan *call
+// End ends the handler's context, and reports whether a stop or a lost lock had done so before.
+// It may be called from any goroutine.
+func (c *Call) End() (interrupted bool) { return c.ctx.cancel(nil) }
 
 // callsAhead returns how many more calls the workers are expected to start within lookAhead.
-func (w *worker) callsAhead() int {
+func (w *Worker) callsAhead() int {
 	return int(min(int64(w.Workers)*int64(lookAhead/max(w.pace, time.Microsecond)), maxAhead))
 }
 
 // capacity returns how many records to ask for.
-func (w *worker) capacity() int {
+func (w *Worker) capacity() int {
 	idle, ahead := w.Workers-w.calls, min(w.callsAhead()*w.MaxBatch, maxAhead)
 	if w.stopping() || w.backlogged() || idle == 0 && len(w.waiting) > ahead/2 {
 		return 0
@@ -41,7 +43,7 @@ func (w *worker) capacity() int {
 }
 
 // startJobs passes the waiting jobs to the idle workers, and gives back those that have waited too long.
-func (w *worker) startJobs() {
+func (w *Worker) startJobs() {
 	for len(w.waiting) > 0 && w.dismiss(w.waiting[0]) {
 		w.waiting[0], w.waiting = nil, w.waiting[1:]
 	}
@@ -55,7 +57,7 @@ func (w *worker) startJobs() {
 }
 
 // dismiss reports whether a waiting job will never start. It gives back one that must not.
-func (w *worker) dismiss(j *job) bool {
+func (w *Worker) dismiss(j *job) bool {
 	switch {
 	case j.dropped:
 	case w.stopping() || w.now.Sub(j.arrived) > maxBuffered:
@@ -68,8 +70,8 @@ func (w *worker) dismiss(j *job) bool {
 }
 
 // nextCall takes the first waiting jobs that may run together, or returns nil.
-func (w *worker) nextCall() *call {
-	var c *call
+func (w *Worker) nextCall() *Call {
+	var c *Call
 	var passed []*job
 	clear(w.callKeys)
 	seen := 0
@@ -84,7 +86,7 @@ func (w *worker) nextCall() *call {
 			passed = append(passed, j)
 		default:
 			if c == nil {
-				c = &call{started: w.now}
+				c = &Call{started: w.now}
 			}
 			w.add(c, j)
 		}
@@ -97,18 +99,18 @@ func (w *worker) nextCall() *call {
 
 // mayAdd keeps a repeated delivery to the records of its response. The broker makes those fewer
 // each time, so that a record which fails its whole call takes no others to the dead letters.
-func (c *call) mayAdd(j *job) bool {
+func (c *Call) mayAdd(j *job) bool {
 	first := c.jobs[0]
 	sameResponse := first.response == j.response && j.response == c.jobs[len(c.jobs)-1].response
 	return !first.Omitted && !j.Omitted && (sameResponse || !c.repeats && j.Deliveries <= 1)
 }
 
-func (w *worker) mayStart(j *job) bool {
+func (w *Worker) mayStart(j *job) bool {
 	ordered := w.view.Rules.ByKey && !j.Key.Null
 	return j.held && !w.unlocked[j.position()] && (!ordered || w.runningKeys[j.key] == 0)
 }
 
-func (w *worker) add(c *call, j *job) {
+func (w *Worker) add(c *Call, j *job) {
 	c.jobs, c.repeats = append(c.jobs, j), c.repeats || j.Deliveries > 1
 	j.call, j.running = c, true
 	if j.Key.Null {
@@ -120,48 +122,22 @@ func (w *worker) add(c *call, j *job) {
 	}
 }
 
-func (w *worker) start(c *call) {
-	c.records = make([]Record, len(c.jobs))
+func (w *Worker) start(c *Call) {
+	c.Records = make([]Record, len(c.jobs))
 	for i, j := range c.jobs {
-		c.records[i] = j.Record
+		c.Records[i] = j.Record
 	}
-	c.ctx.parent, c.ctx.record = w.ctx, &c.records[0]
+	c.ctx.parent, c.ctx.record = w.ctx, &c.Records[0]
 	if w.Timeout > 0 {
 		c.ctx.deadline = c.started.Add(w.Timeout)
 	}
 	w.calls++
-	if len(w.idle) == 0 {
-		r := make(runner, 1)
-		w.idle = append(w.idle, r)
-		w.tasks.Go(func() { w.serve(r) })
-	}
-	last := len(w.idle) - 1
-	w.idle[last] <- c
-	w.idle = w.idle[:last]
+	w.driver.Start(c)
 }
 
-// serve is the goroutine of a runner. It ends when r is closed.
-func (w *worker) serve(r runner) {
-	exited := true
-	defer func() {
-		if exited { // the handler has called runtime.Goexit
-			w.tasks.Go(func() { w.serve(r) })
-		}
-	}()
-	for c := range r {
-		w.Host.Handle(&c.ctx, c.records, func(errs []error, writes []Write) {
-			interrupted := c.ctx.cancel(nil)
-			w.post(func() {
-				w.idle = append(w.idle, r)
-				w.returned(c, errs, writes, interrupted)
-			})
-		})
-	}
-	exited = false
-}
-
-// returned takes the outcome of a call. errs, and writes unless it is nil, are parallel to its jobs.
-func (w *worker) returned(c *call, errs []error, writes []Write, interrupted bool) {
+// Returned takes the outcome of a call. errs, and writes unless it is nil, are parallel to its records.
+// interrupted is the result of c.End.
+func (w *Worker) Returned(c *Call, errs []error, writes []Write, interrupted bool) {
 	w.calls--
 	// The more it fetches ahead, the more calls it averages, since a few quick ones say little about the rest.
 	w.pace += (w.now.Sub(c.started) - w.pace) / time.Duration(max(w.callsAhead()/4, 4))
@@ -174,7 +150,7 @@ func (w *worker) returned(c *call, errs []error, writes []Write, interrupted boo
 	}
 }
 
-func (w *worker) attempted(j *job, err error, interrupted bool) {
+func (w *Worker) attempted(j *job, err error, interrupted bool) {
 	j.running = false
 	if n := w.runningKeys[j.key]; !j.Key.Null && n > 1 {
 		w.runningKeys[j.key] = n - 1
@@ -189,6 +165,6 @@ func (w *worker) attempted(j *job, err error, interrupted bool) {
 	case interrupted:
 		j.finish(wire.AckGiveBack, "")
 	default:
-		j.finish(w.Host.Failed(&j.Record, w.view.Rules, err))
+		j.finish(w.host.Failed(&j.Record, w.view.Rules, err))
 	}
 }

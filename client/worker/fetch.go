@@ -20,7 +20,7 @@ const (
 
 // startFetches divides the capacity among the brokers that have records, which take turns. The
 // others get long polls that reserve nothing, so that an empty partition holds up no other.
-func (w *worker) startFetches() {
+func (w *Worker) startFetches() {
 	capacity := w.capacity()
 	free, productive := capacity, 0
 	var ready []*session
@@ -55,7 +55,7 @@ func (w *worker) startFetches() {
 	}
 }
 
-func (w *worker) fetch(s *session, records int, wait time.Duration) {
+func (w *Worker) fetch(s *session, records int, wait time.Duration) {
 	w.lastFetch++
 	s.turn, s.rerouted, s.fetch.wait = w.lastFetch, false, max(wait-longPoll, 0)
 	req, resp := w.newFetch(s, w.assigned[s.node], records, wait), new(wire.QueueFetchResponse)
@@ -69,7 +69,7 @@ func (w *worker) fetch(s *session, records int, wait time.Duration) {
 
 // maybeInterrupt ends an idle poll that is in the way. Any later fetch of the session does that,
 // and one that only reclaims takes no new records. It is repeated, since it may overtake the poll.
-func (w *worker) maybeInterrupt(s *session) {
+func (w *Worker) maybeInterrupt(s *session) {
 	if !s.idle() || !s.interrupt.ready(w.now) || !w.stopping() && !s.rerouted && len(s.orphans) == 0 {
 		return
 	}
@@ -80,11 +80,12 @@ func (w *worker) maybeInterrupt(s *session) {
 }
 
 // reclaim asks for the locks of the orphans, also in partitions that are no longer assigned.
-func (w *worker) reclaim(s *session) {
+func (w *Worker) reclaim(s *session) {
 	orphans, partitions := slices.Collect(maps.Keys(s.orphans)), slices.Clone(w.assigned[s.node])
 	for _, j := range orphans {
 		partitions = append(partitions, j.ID)
 	}
+	slices.SortFunc(partitions, compareIDs) // the order of a map would keep a simulation from repeating
 	req, resp := w.newFetch(s, partitions, wire.MaxQueueRecords, retryPause), new(wire.QueueFetchResponse)
 	req.Reclaim, s.reserved, s.fetch.wait = true, 0, 0
 	w.send(s, &s.fetch, req, resp, func() {
@@ -100,7 +101,7 @@ func (w *worker) reclaim(s *session) {
 }
 
 // newFetch returns a request that makes partitions those of the session.
-func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int, wait time.Duration) *wire.QueueFetchRequest {
+func (w *Worker) newFetch(s *session, partitions []wire.PartitionID, records int, wait time.Duration) *wire.QueueFetchRequest {
 	req := &wire.QueueFetchRequest{Group: w.Group, Member: w.Member, Session: s.number,
 		MaxRecords: uint32(records), MaxWaitMillis: uint32(wait.Milliseconds())}
 	wanted := make(map[wire.PartitionID]bool, len(partitions))
@@ -117,10 +118,15 @@ func (w *worker) newFetch(s *session, partitions []wire.PartitionID, records int
 			s.partitions[id] = false
 		}
 	}
+	slices.SortFunc(req.Forget, compareIDs)
 	return req
 }
 
-func (w *worker) fetched(s *session, req *wire.QueueFetchRequest, resp *wire.QueueFetchResponse) (records int) {
+func compareIDs(a, b wire.PartitionID) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+}
+
+func (w *Worker) fetched(s *session, req *wire.QueueFetchRequest, resp *wire.QueueFetchResponse) (records int) {
 	w.responses++
 	for _, id := range req.Add {
 		s.partitions[id] = true

@@ -15,11 +15,11 @@ type Write interface {
 var ErrAbandoned = errors.New("the write was abandoned")
 
 // startWrite keeps j, and with it its key, until its emitted records are stored.
-func (w *worker) startWrite(j *job, write Write) {
+func (w *Worker) startWrite(j *job, write Write) {
 	j.running, j.write = false, write
 	w.writes++
 	write.Start(func(err error) {
-		w.post(func() {
+		w.driver.Post(func() {
 			j.write = nil
 			w.writes--
 			w.attempted(j, err, err == ErrAbandoned)
@@ -28,11 +28,11 @@ func (w *worker) startWrite(j *job, write Write) {
 }
 
 // backlogged reports whether pending writes keep further calls from starting.
-func (w *worker) backlogged() bool { return w.writes > 0 && w.Host.Full() }
+func (w *Worker) backlogged() bool { return w.writes > 0 && w.host.Full() }
 
 // checkWrite keeps the lock of a job that waits for its write, whatever the handler's time-out. If the queue
 // allows no renewal, the job is given back before its lock runs out, which would count as a delivery.
-func (w *worker) checkWrite(j *job) {
+func (w *Worker) checkWrite(j *job) {
 	switch {
 	case w.now.Sub(j.expires) > w.RequestTimeout: // as for a job with an outcome
 		w.drop(j)
@@ -43,7 +43,7 @@ func (w *worker) checkWrite(j *job) {
 	}
 }
 
-func (w *worker) abandonWrites() {
+func (w *Worker) abandonWrites() {
 	for _, j := range w.jobs {
 		if j.write != nil {
 			j.write.Abandon()

@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/teralog/teralog/wire"
-	"github.com/teralog/teralog/wire/rpc"
 )
 
 // tickInterval is the precision of the worker's deadlines.
@@ -22,22 +20,32 @@ type Record struct {
 	Redriven bool
 }
 
-// A Host connects a worker to its client and its handler.
+// A Host connects a worker to its client. Its methods do not block.
 type Host interface {
-	// Connect returns the worker's own connection to a broker.
-	Connect(ctx context.Context, node wire.NodeID) (*rpc.Conn, error)
-	// Suspect asks for a new View. It does not block.
+	// Suspect asks for a new View.
 	Suspect()
 	// Trouble reports why the worker is held up, or nil.
 	Trouble(error)
-	// Handle processes records and then calls done with an outcome for each, however the handler ends.
-	// An Omitted record comes alone. writes is nil, or has a Write for each success that has emitted records.
-	Handle(ctx context.Context, records []Record, done func(outcomes []error, writes []Write))
 	// Full reports whether the pending writes are at their limit.
 	Full() bool
 	// Failed reports a failed attempt, and returns how to acknowledge it.
 	Failed(r *Record, rules wire.QueueRules, err error) (ackType uint8, reason string)
 }
+
+// A Driver does the work that takes time, and reports each result in a later Step.
+// Run has one with goroutines, and the simulator has its own.
+type Driver interface {
+	// Send makes a request on conn, or on the member's current connection to node if conn is nil.
+	// It closes the connection after a time-out.
+	Send(node wire.NodeID, conn Conn, req, resp wire.Message, timeout time.Duration, done func(Conn, error))
+	// Start runs the handler, whose outcomes go to Worker.Returned.
+	Start(*Call)
+	// Post has a later Step run f. It may be called from any goroutine.
+	Post(f func())
+}
+
+// A Conn is a driver's connection. The worker only keeps it for the session's next request.
+type Conn any
 
 // A View is what a member knows of its queue. It is immutable.
 type View struct {
@@ -61,31 +69,28 @@ func (v *View) leader(id wire.PartitionID) wire.NodeID {
 
 // Config describes a worker.
 type Config struct {
-	Host           Host
 	Group, Member  string
 	Workers        int           // calls at once
 	MaxBatch       int           // records of a call
 	Timeout        time.Duration // ends a call's context, and the renewal of its locks
 	RequestTimeout time.Duration
-
-	Views <-chan View
-	Drain <-chan struct{} // closed to end the worker without cancelling its handlers
 }
 
-type worker struct {
+// A Worker is the state of one member. Only Step and Close may be called from outside a Step.
+type Worker struct {
 	Config
-	ctx      context.Context // of the handlers
-	fail     context.CancelCauseFunc
-	requests context.Context // outlasts ctx, for the last acknowledgements
-	tasks    sync.WaitGroup
-	events   chan func()
+	host   Host
+	driver Driver
+	ctx    context.Context // of the handlers
+	fail   context.CancelCauseFunc
 
+	lastWork time.Time // the last step before the stop, or with a running call
 	now      time.Time
 	view     View
 	assigned map[wire.NodeID][]wire.PartitionID
 	draining bool
 
-	sessions    map[wire.NodeID]*session
+	sessions    []*session // by node, so that a simulation repeats
 	lastSession uint64
 	lastFetch   uint64
 	responses   uint64 // to fetches
@@ -97,31 +102,42 @@ type worker struct {
 	callKeys       map[uint64]bool // the hashes in the call that is being formed
 	calls          int             // that are running
 	writes         int             // that are pending
-	idle           []runner
-	pace           time.Duration // moving average of the calls
-	unacknowledged int           // outcomes that were given up during the stop
+	pace           time.Duration   // moving average of the calls
+	unacknowledged int             // outcomes that were given up during the stop
 }
 
-func newWorker(c Config) *worker {
-	return &worker{Config: c, events: make(chan func(), min(c.Workers, maxAhead)+64), pace: maxBuffered, sessions: map[wire.NodeID]*session{},
+// New returns a worker that stops when ctx ends.
+func New(ctx context.Context, c Config, host Host, driver Driver, now time.Time) *Worker {
+	w := &Worker{Config: c, host: host, driver: driver, lastWork: now, pace: maxBuffered,
 		jobs: map[position]*job{}, unlocked: map[position]bool{}, runningKeys: map[recordKey]int{}, callKeys: map[uint64]bool{}}
+	w.ctx, w.fail = context.WithCancelCause(ctx)
+	return w
 }
 
-// Run works until ctx ends, c.Drain is closed, or a broker refuses it for good. It returns the
-// cause, or nil after a drain, once the handlers have returned and their outcomes are acknowledged.
-func Run(ctx context.Context, c Config) error {
-	w := newWorker(c)
-	w.ctx, w.fail = context.WithCancelCause(ctx)
-	defer w.fail(nil)
-	requests, abandon := context.WithCancel(context.WithoutCancel(ctx))
-	w.requests = requests
-	w.loop()
-	abandon()
-	for _, r := range w.idle {
-		close(r)
+// Step runs events, and then starts the calls and requests that are due. It reports whether the worker has stopped.
+func (w *Worker) Step(now time.Time, events func()) (stopped bool) {
+	w.now = now
+	if !w.stopping() || w.calls > 0 {
+		w.lastWork = now
 	}
-	w.tasks.Wait()
-	w.Host.Trouble(nil)
+	events()
+	waited := now.Sub(w.lastWork)
+	if w.writes > 0 && waited > w.stopWait()/2 { // the other half is for giving their jobs back
+		w.abandonWrites()
+	}
+	w.startJobs()
+	for _, s := range w.sessions {
+		w.maybeAcknowledge(s)
+		w.maybeInterrupt(s)
+	}
+	w.startFetches()
+	return w.stopping() && w.calls == 0 && w.settled(waited)
+}
+
+// Close follows the last Step. It returns why the worker has stopped, or nil after a drain.
+func (w *Worker) Close() error {
+	defer w.fail(nil)
+	w.host.Trouble(nil)
 	for _, j := range w.jobs {
 		w.abandon(j)
 	}
@@ -131,53 +147,8 @@ func Run(ctx context.Context, c Config) error {
 	return context.Cause(w.ctx)
 }
 
-func (w *worker) loop() {
-	ticker := time.NewTicker(tickInterval)
-	defer ticker.Stop()
-	stop, drain := w.ctx.Done(), w.Drain
-	lastWork, interval := time.Now(), tickInterval
-	for {
-		event := func() {}
-		select {
-		case event = <-w.events:
-		case w.view = <-w.Views:
-			event = w.route
-		case <-ticker.C:
-			event = w.tick
-		case <-stop:
-			stop = nil
-		case <-drain:
-			drain, w.draining = nil, true
-		}
-		w.now = time.Now()
-		if !w.stopping() || w.calls > 0 {
-			lastWork = w.now
-		}
-		event()
-		for range len(w.events) { // so that the outcomes at hand share an acknowledgement and a fetch
-			(<-w.events)()
-		}
-		if w.writes > 0 && w.now.Sub(lastWork) > w.stopWait()/2 { // the other half is for giving their jobs back
-			w.abandonWrites()
-		}
-		w.startJobs()
-		for _, s := range w.sessions {
-			w.maybeAcknowledge(s)
-			w.maybeInterrupt(s)
-		}
-		w.startFetches()
-		if w.stopping() && w.calls == 0 && w.settled(w.now.Sub(lastWork)) {
-			return
-		}
-		if next := w.tickInterval(); next != interval {
-			interval = next
-			ticker.Reset(interval)
-		}
-	}
-}
-
-// tickInterval is long while the worker only waits for the end of idle polls.
-func (w *worker) tickInterval() time.Duration {
+// TickInterval returns the time between calls of Tick. It is long while the worker only waits for the end of idle polls.
+func (w *Worker) TickInterval() time.Duration {
 	if len(w.jobs) > 0 || w.stopping() || len(w.sessions) == 0 {
 		return tickInterval
 	}
@@ -189,29 +160,22 @@ func (w *worker) tickInterval() time.Duration {
 	return overdueAfter
 }
 
-func (w *worker) stopping() bool { return w.draining || w.ctx.Err() != nil }
+func (w *Worker) stopping() bool { return w.draining || w.ctx.Err() != nil }
 
 // stopWait is how long a stopping worker waits for writes and acknowledgements.
-func (w *worker) stopWait() time.Duration { return min(w.RequestTimeout, 10*time.Second) }
+func (w *Worker) stopWait() time.Duration { return min(w.RequestTimeout, 10*time.Second) }
 
 // settled reports whether a stopping worker has waited long enough for the brokers.
-func (w *worker) settled(waited time.Duration) bool {
+func (w *Worker) settled(waited time.Duration) bool {
 	if len(w.jobs) > 0 {
 		return waited > w.stopWait()
 	}
 	return len(w.sessions) == 0 || waited > longPoll+overdueAfter
 }
 
-// post runs f on the worker's goroutine, unless that has ended.
-func (w *worker) post(f func()) {
-	select {
-	case w.events <- f:
-	case <-w.requests.Done():
-	}
-}
-
-// route follows a new view.
-func (w *worker) route() {
+// Route follows a new view.
+func (w *Worker) Route(view View) {
+	w.view = view
 	before := w.assigned
 	w.assigned = map[wire.NodeID][]wire.PartitionID{}
 	for _, id := range w.view.Assigned {
@@ -221,8 +185,8 @@ func (w *worker) route() {
 			w.sessionOn(node)
 		}
 	}
-	for node, s := range w.sessions {
-		s.rerouted = s.rerouted || !slices.Equal(before[node], w.assigned[node])
+	for _, s := range w.sessions {
+		s.rerouted = s.rerouted || !slices.Equal(before[s.node], w.assigned[s.node])
 	}
 	for _, j := range w.jobs {
 		if node := w.view.leader(j.ID); node != wire.NoNode && node != j.session.node {
@@ -233,7 +197,8 @@ func (w *worker) route() {
 
 var errNoLeader = wire.Errorf(wire.CodeOffline, "a partition of the queue has no leader")
 
-func (w *worker) tick() {
+// Tick checks the locks and the requests against their deadlines.
+func (w *Worker) Tick() {
 	for _, j := range w.jobs {
 		w.checkLock(j)
 	}
@@ -250,8 +215,8 @@ func (w *worker) tick() {
 			trouble = wire.Errorf(wire.CodeTimeout, "broker %d does not respond", s.node)
 		}
 	}
-	w.Host.Trouble(trouble)
+	w.host.Trouble(trouble)
 	if trouble != nil && wire.CodeOf(trouble) != wire.CodeQuota {
-		w.Host.Suspect()
+		w.host.Suspect()
 	}
 }

@@ -28,10 +28,10 @@ type job struct {
 	Record
 	key              recordKey
 	session          *session // that holds it, or is to reclaim it
-	response         uint64   // worker.responses at its arrival
+	response         uint64   // Worker.responses at its arrival
 	arrived          time.Time
 	renewAt, expires time.Time
-	call             *call // nil until it starts
+	call             *Call // nil until it starts
 	write            Write // while its emitted records are being stored
 
 	held    bool // by its session
@@ -90,7 +90,7 @@ func (j *job) finish(outcome uint8, reason string) {
 }
 
 // receive takes a delivery. If the worker has that record, the delivery only carries its lock on.
-func (w *worker) receive(s *session, r Record, lockMillis uint32) {
+func (w *Worker) receive(s *session, r Record, lockMillis uint32) {
 	j := w.jobs[position{r.ID, r.Offset}]
 	if j != nil && (j.sent && !r.Inherited || j.Redriven != r.Redriven || j.AppendTime != r.AppendTime) {
 		w.drop(j) // this is the next attempt, or another record at that offset
@@ -111,13 +111,13 @@ func (w *worker) receive(s *session, r Record, lockMillis uint32) {
 }
 
 // drop forgets a job whose lock has ended. A call that is still running is cancelled, and has failed for this record.
-func (w *worker) drop(j *job) {
+func (w *Worker) drop(j *job) {
 	j.detach()
 	delete(w.jobs, j.position())
 	if j.dropped = true; j.running {
 		w.unlocked[j.position()] = true
 		j.call.ctx.cancel(errLockLost)
-		w.Host.Failed(&j.Record, w.view.Rules, errLockLost)
+		w.host.Failed(&j.Record, w.view.Rules, errLockLost)
 	} else if j.write != nil {
 		w.unlocked[j.position()] = true
 		j.write.Abandon()
@@ -125,14 +125,14 @@ func (w *worker) drop(j *job) {
 }
 
 // abandon is drop for a job whose outcome has not reached the broker.
-func (w *worker) abandon(j *job) {
+func (w *Worker) abandon(j *job) {
 	if w.stopping() && (j.write != nil || j.outcome != 0 && j.outcome != wire.AckGiveBack) {
 		w.unacknowledged++
 	}
 	w.drop(j)
 }
 
-func (w *worker) checkLock(j *job) {
+func (w *Worker) checkLock(j *job) {
 	switch {
 	case j.outcome != 0:
 		if w.now.Sub(j.expires) > w.RequestTimeout { // a new leader may have restarted the lock

@@ -1,42 +1,44 @@
 package worker
 
 import (
-	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/teralog/teralog/wire"
-	"github.com/teralog/teralog/wire/rpc"
 )
 
-// An idleHost's handlers never finish by themselves.
-type idleHost struct{ Host }
+// An idleHost's handlers and requests never finish by themselves.
+type idleHost struct {
+	Host
+	Driver
+	started []*Call
+}
 
-func (idleHost) Handle(context.Context, []Record, func([]error, []Write)) {}
+func (h *idleHost) Start(c *Call) { h.started = append(h.started, c) }
 
-func (idleHost) Failed(*Record, wire.QueueRules, error) (uint8, string) {
+func (*idleHost) Send(wire.NodeID, Conn, wire.Message, wire.Message, time.Duration, func(Conn, error)) {
+}
+
+func (*idleHost) Failed(*Record, wire.QueueRules, error) (uint8, string) {
 	return wire.AckRelease, ""
 }
 
-func newIdleWorker(t *testing.T, workers, maxBatch int) *worker {
-	w := newWorker(Config{Host: idleHost{}, Workers: workers, MaxBatch: maxBatch})
-	w.ctx = t.Context()
-	w.idle = slices.Repeat([]runner{make(runner, 100)}, 100)
-	return w
+func newIdleWorker(t *testing.T, workers, maxBatch int) *Worker {
+	h := new(idleHost)
+	return New(t.Context(), Config{Workers: workers, MaxBatch: maxBatch}, h, h, time.Time{})
 }
 
 // withRunningJob returns a worker of an ordered queue that has started offset 0.
-func withRunningJob(t *testing.T) (*worker, *job) {
+func withRunningJob(t *testing.T) (*Worker, *job) {
 	w := newIdleWorker(t, 4, 1)
 	w.view.Rules.ByKey = true
 	return w, deliver(w, 0, false)
 }
 
 // deliver passes on a record. All have the same key.
-func deliver(w *worker, offset wire.Offset, inherited bool) *job {
+func deliver(w *Worker, offset wire.Offset, inherited bool) *job {
 	w.receive(w.sessionOn(1), Record{QueueRecord: wire.QueueRecord{Offset: offset, Inherited: inherited}}, 1000)
 	w.startJobs()
 	return w.jobs[position{offset: offset}]
@@ -92,7 +94,7 @@ func TestPaceAveragesUnevenCalls(t *testing.T) {
 	for n := range 2000 {
 		w.calls++
 		took := time.Duration(n/20%2) * 4 * time.Millisecond
-		w.returned(&call{started: w.now.Add(-took)}, nil, nil, false)
+		w.Returned(&Call{started: w.now.Add(-took)}, nil, nil, false)
 		if wait := time.Duration(w.callsAhead()) * 2 * time.Millisecond / 8; n > 100 && wait > maxBuffered/2 {
 			t.Fatalf("after %d calls it fetches %v ahead", n, wait)
 		}
@@ -104,7 +106,6 @@ func TestFormingOfCalls(t *testing.T) {
 	f := func(workers, maxBatch int, want string, responses ...string) {
 		t.Helper()
 		w, offset := newIdleWorker(t, workers, maxBatch), wire.Offset(0)
-		started := w.idle[0]
 		for _, response := range responses {
 			w.responses++
 			for text := range strings.FieldsSeq(response) {
@@ -117,9 +118,9 @@ func TestFormingOfCalls(t *testing.T) {
 		}
 		w.startJobs()
 		var calls [][]wire.Offset
-		for range len(started) {
+		for _, c := range w.driver.(*idleHost).started {
 			var offsets []wire.Offset
-			for _, r := range (<-started).records {
+			for _, r := range c.Records {
 				offsets = append(offsets, r.Offset)
 			}
 			calls = append(calls, offsets)
@@ -139,10 +140,6 @@ func TestFormingOfCalls(t *testing.T) {
 // The acknowledgements of a failing partition stay due, and may fill a whole request.
 func TestEveryDueJobGetsItsTurn(t *testing.T) {
 	w := newIdleWorker(t, 1, 1)
-	requests, stop := context.WithCancel(t.Context())
-	stop()
-	w.requests, w.Host = requests, unreachableHost{}
-	defer w.tasks.Wait()
 	s := w.sessionOn(1)
 	for offset := range wire.Offset(wire.MaxQueueRecords + 1) {
 		w.receive(s, Record{QueueRecord: wire.QueueRecord{Offset: offset}}, 1000)
@@ -155,10 +152,4 @@ func TestEveryDueJobGetsItsTurn(t *testing.T) {
 			t.Errorf("offset %d was not sent", at.offset)
 		}
 	}
-}
-
-type unreachableHost struct{ idleHost }
-
-func (unreachableHost) Connect(context.Context, wire.NodeID) (*rpc.Conn, error) {
-	return nil, wire.ErrNotSent
 }

@@ -9,7 +9,7 @@ import (
 
 // maybeAcknowledge sends what is due, or closes a session that is no longer needed. While a session holds
 // locks it is never silent for long, which keeps its connection open and reveals a failover.
-func (w *worker) maybeAcknowledge(s *session) {
+func (w *Worker) maybeAcknowledge(s *session) {
 	switch {
 	case !s.ack.ready(w.now):
 	case len(s.dueJobs()) > 0, s.held > 0 && w.now.Sub(s.ack.sent) > s.keepAlive && w.now.Sub(s.fetch.sent) > s.keepAlive:
@@ -24,11 +24,11 @@ func (w *worker) maybeAcknowledge(s *session) {
 	}
 }
 
-func (w *worker) acknowledge(s *session) {
+func (w *Worker) acknowledge(s *session) {
 	jobs := slices.Clone(s.due[:min(len(s.due), wire.MaxQueueRecords)])
 	s.due = append(s.due[len(jobs):], jobs...) // or those that keep failing would hold up the rest
 	slices.SortFunc(jobs, func(a, b *job) int {
-		return cmp.Or(cmp.Compare(a.ID.Topic, b.ID.Topic), cmp.Compare(a.ID.Partition, b.ID.Partition), cmp.Compare(a.Offset, b.Offset))
+		return cmp.Or(compareIDs(a.ID, b.ID), cmp.Compare(a.Offset, b.Offset))
 	})
 	req, resp := &wire.QueueAckRequest{Session: s.number}, new(wire.QueueAckResponse)
 	for i, j := range jobs {
@@ -55,7 +55,7 @@ func (w *worker) acknowledge(s *session) {
 	})
 }
 
-func (w *worker) acknowledged(j *job, code wire.Code, lockMillis uint32) {
+func (w *Worker) acknowledged(j *job, code wire.Code, lockMillis uint32) {
 	switch s := j.session; {
 	case code == wire.CodeOK && j.sent:
 		w.drop(j)

@@ -1,14 +1,13 @@
 package worker
 
 import (
-	"context"
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/wire"
-	"github.com/teralog/teralog/wire/rpc"
 )
 
 const (
@@ -21,11 +20,12 @@ const (
 type session struct {
 	node       wire.NodeID
 	number     uint64
-	conn       *rpc.Conn // nil until the first response
+	conn       Conn // nil until the first response
 	fetch, ack slot
 	interrupt  slot  // for the request that ends an idle poll
 	err        error // of the last request
 	closing    bool
+	ended      bool
 	keepAlive  time.Duration
 
 	partitions map[wire.PartitionID]bool // that the broker may have; true if that is certain
@@ -33,7 +33,7 @@ type session struct {
 	poll       time.Duration             // the wait of the next fetch, if it is dry
 	rerouted   bool                      // its partitions have changed since the last fetch
 	reserved   int                       // of the worker's capacity, for the fetch in flight
-	turn       uint64                    // worker.lastFetch at its last fetch
+	turn       uint64                    // Worker.lastFetch at its last fetch
 	reclaimAt  time.Time
 
 	held    int           // jobs
@@ -66,22 +66,27 @@ func (s *slot) overdue(now time.Time) bool {
 func (s *session) idle() bool { return s.fetch.busy && s.fetch.wait > 0 }
 
 // sessionOn returns the session on a broker, which it adds if necessary. It is nil for NoNode.
-func (w *worker) sessionOn(node wire.NodeID) *session {
-	if w.sessions[node] == nil && node != wire.NoNode {
-		w.lastSession++
-		w.sessions[node] = &session{node: node, number: w.lastSession, poll: longPoll, partitions: map[wire.PartitionID]bool{},
-			orphans: map[*job]bool{}}
+func (w *Worker) sessionOn(node wire.NodeID) *session {
+	if node == wire.NoNode {
+		return nil
 	}
-	return w.sessions[node]
+	i, found := slices.BinarySearchFunc(w.sessions, node, func(s *session, node wire.NodeID) int { return cmp.Compare(s.node, node) })
+	if !found {
+		w.lastSession++
+		s := &session{node: node, number: w.lastSession, poll: longPoll, partitions: map[wire.PartitionID]bool{}, orphans: map[*job]bool{}}
+		w.sessions = slices.Insert(w.sessions, i, s)
+	}
+	return w.sessions[i]
 }
 
-func (w *worker) needs(s *session) bool {
+func (w *Worker) needs(s *session) bool {
 	return s.held+len(s.orphans) > 0 || !w.stopping() && len(w.assigned[s.node]) > 0
 }
 
 // endSession replaces s, if the worker still needs its broker.
-func (w *worker) endSession(s *session) {
-	delete(w.sessions, s.node)
+func (w *Worker) endSession(s *session) {
+	s.ended = true
+	w.sessions = slices.DeleteFunc(slices.Clone(w.sessions), func(s *session) bool { return s.ended }) // Step may be ranging over them
 	if !w.needs(s) {
 		return
 	}
@@ -95,37 +100,22 @@ func (w *worker) endSession(s *session) {
 }
 
 // send calls done after a success, unless the session has ended by then.
-func (w *worker) send(s *session, in *slot, req, resp wire.Message, done func()) {
+func (w *Worker) send(s *session, in *slot, req, resp wire.Message, done func()) {
 	in.busy, in.sent = true, w.now
-	conn, timeout := s.conn, longPoll+in.wait+w.RequestTimeout/2
-	w.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(w.requests, timeout)
-		defer cancel()
-		var err error
-		if conn == nil {
-			conn, err = w.Host.Connect(ctx, s.node)
+	w.driver.Send(s.node, s.conn, req, resp, longPoll+in.wait+w.RequestTimeout/2, func(conn Conn, err error) {
+		in.busy = false
+		switch {
+		case s.ended:
+		case err != nil:
+			w.requestFailed(s, in, err)
+		default:
+			s.conn, s.err = conn, nil
+			done()
 		}
-		if err == nil {
-			err = conn.Do(ctx, req, resp)
-		}
-		if err != nil && conn != nil && ctx.Err() != nil {
-			conn.Close()
-		}
-		w.post(func() {
-			in.busy = false
-			switch {
-			case w.sessions[s.node] != s:
-			case err != nil:
-				w.requestFailed(s, in, err)
-			default:
-				s.conn, s.err = conn, nil
-				done()
-			}
-		})
 	})
 }
 
-func (w *worker) requestFailed(s *session, in *slot, err error) {
+func (w *Worker) requestFailed(s *session, in *slot, err error) {
 	s.err = fmt.Errorf("queue %q on broker %d: %w", w.Group, s.node, err)
 	switch v, code := retry.Judge(err), wire.CodeOf(err); {
 	case s.closing:
@@ -146,13 +136,13 @@ func (w *worker) requestFailed(s *session, in *slot, err error) {
 }
 
 // partitionFailed stops the worker and returns true, unless time or a new view can help.
-func (w *worker) partitionFailed(s *session, id wire.PartitionID, code wire.Code) (final bool) {
+func (w *Worker) partitionFailed(s *session, id wire.PartitionID, code wire.Code) (final bool) {
 	s.err = fmt.Errorf("queue %q in %s/%d: %w", w.Group, w.view.Topics[id.Topic].Name, id.Partition, code)
 	if code == wire.CodeDenied {
 		s.err = fmt.Errorf("%w: %s", s.err, retry.ExplainDenial(wire.OpRead, w.view.Topics[id.Topic].Name))
 	}
 	if v := retry.Judge(code); v.Again || v.Stale {
-		w.Host.Suspect()
+		w.host.Suspect()
 		return false
 	}
 	w.fail(s.err)
