@@ -145,6 +145,10 @@ func (b *Broker) ServeCall(c *rpc.Call) {
 	b.native.ServeCall(c)
 }
 
+// Connect stands in for a client's connection to a broker that serves. serve is ServeCall
+// for requests that need a session, such as those of a queue's worker.
+func (b *Broker) Connect() (serve func(*rpc.Call), disconnect func()) { return b.native.Connect() }
+
 // ServePeerCall serves a request from another broker. It never blocks.
 func (b *Broker) ServePeerCall(c *rpc.Call) { b.node.ServePeer(c) }
 

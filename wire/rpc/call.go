@@ -39,9 +39,10 @@ type Call struct {
 	hint        time.Duration
 	arrived     time.Duration // see Times; 0: not timed
 
-	conn  *serverConn                    // nil: socketless
-	reply func([]byte, []wire.FileRange) // of a socketless call
-	files []wire.FileRange               // of the answer, kept here while they are sent
+	conn    *serverConn                    // nil: socketless
+	reply   func([]byte, []wire.FileRange) // of a socketless call
+	session any                            // likewise
+	files   []wire.FileRange               // of the answer, kept here while they are sent
 
 	gate     atomic.Pointer[transport.Gate] // see HoldReply
 	reader   wire.Reader
@@ -120,14 +121,17 @@ func (c *Call) DropBody() {
 // Len returns the length of the body in bytes. Not after the answer.
 func (c *Call) Len() int { return len(c.body) }
 
-// Session returns what the server's Session made for the connection; nil for a
-// call without one.
+// Session returns what the server's Session made for the connection. For a call
+// without one, it returns what SetSession was given, or nil.
 func (c *Call) Session() any {
 	if c.conn == nil {
-		return nil
+		return c.session
 	}
 	return c.conn.session
 }
+
+// SetSession gives a session to a call from NewCall, before it is served.
+func (c *Call) SetSession(session any) { c.session = session }
 
 // HoldOff stops reading from the connection for d, once the deferred work is done.
 // It slows down a peer that keeps sending refused requests. Only within ServeCall.

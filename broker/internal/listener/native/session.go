@@ -24,6 +24,7 @@ type session struct {
 	gate      transport.Gate
 	listings  atomic.Pointer[listings]
 	referrals dataplane.Referrals
+	embedded  bool        // see Connect
 	relayed   bool        // see serveRelayed
 	produced  atomic.Bool // a produce request has arrived
 }
@@ -38,6 +39,18 @@ func closeSession(v any) {
 	conn.fetches.Close()
 	conn.queue.close()
 	conn.login.Close()
+}
+
+// Connect stands in for a connection, which a queue's worker needs. serve is ServeCall for
+// calls that share a session of their own, one at a time, and disconnect ends that session.
+func (s *Server) Connect() (serve func(*rpc.Call), disconnect func()) {
+	conn := &session{embedded: true}
+	conn.caller.Store(newEmbeddedCaller())
+	serve = func(c *rpc.Call) {
+		c.SetSession(conn)
+		s.ServeCall(c)
+	}
+	return serve, func() { closeSession(conn) }
 }
 
 // session returns the session of c. Calls without a connection share one.
@@ -89,7 +102,7 @@ func (s *Server) authenticate(c *rpc.Call) {
 // the program that embeds the broker can make calls without a connection.
 func (s *Server) identify(c *rpc.Call) (*admission.Caller, error) {
 	conn := s.session(c)
-	if conn == &s.socketless && !conn.relayed {
+	if conn.embedded || conn == &s.socketless && !conn.relayed {
 		return conn.identifyEmbedded(c), nil
 	}
 	if conn.login == nil {
