@@ -11,7 +11,7 @@ import (
 
 // simulatedFolders hold the code that the simulator steps, whose decisions depend on their arguments
 // alone. Only their run.go may read the clock, wait, start a goroutine or draw a number.
-var simulatedFolders = []string{"mem", "storage", "raft", "repl", "coord"}
+var simulatedFolders = []string{"mem", "storage", "raft", "repl", "coord", "client/worker", "client/emit"}
 
 var clockCalls = []string{"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"}
 

@@ -74,7 +74,7 @@ func (g *goroutines) loop(views <-chan View, drain <-chan struct{}) {
 		if stopped {
 			return
 		}
-		if next := w.TickInterval(); next != interval {
+		if next := w.tickInterval(); next != interval {
 			interval = next
 			ticker.Reset(interval)
 		}

@@ -147,8 +147,8 @@ func (w *Worker) Close() error {
 	return context.Cause(w.ctx)
 }
 
-// TickInterval returns the time between calls of Tick. It is long while the worker only waits for the end of idle polls.
-func (w *Worker) TickInterval() time.Duration {
+// tickInterval is long while the worker only waits for the end of idle polls.
+func (w *Worker) tickInterval() time.Duration {
 	if len(w.jobs) > 0 || w.stopping() || len(w.sessions) == 0 {
 		return tickInterval
 	}
