@@ -12,6 +12,7 @@ import (
 	"github.com/teralog/teralog/client/internal/retry"
 	"github.com/teralog/teralog/client/internal/sender"
 	"github.com/teralog/teralog/client/worker"
+	"github.com/teralog/teralog/mem"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -250,8 +251,8 @@ var keySeed = maphash.MakeSeed()
 
 // distinctKeys returns how many of the first records have different keys.
 func distinctKeys(records []Record) int {
-	if len(records) == 1 {
-		return 1
+	if len(records) == 1 || mem.Mutant("emitted records of a key sent together") {
+		return len(records)
 	}
 	type target struct {
 		topic string
@@ -301,7 +302,7 @@ func (w *Writer) endRound(e *Emission) {
 		w.finish(e, worker.ErrAbandoned)
 	case err == nil:
 		w.enqueue(e)
-	case !isRefusal(err):
+	case !isRefusal(err) && !mem.Mutant("failed write counts an attempt"):
 		w.pause(e, err)
 	case !e.alone && e.batched && mayBeOthers(err):
 		e.alone = true

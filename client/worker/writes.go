@@ -1,6 +1,11 @@
 package worker
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/teralog/teralog/mem"
+	"github.com/teralog/teralog/wire"
+)
 
 // A Write stores the records that a handler has emitted for one record. Its methods do not block.
 type Write interface {
@@ -18,6 +23,12 @@ var ErrAbandoned = errors.New("the write was abandoned")
 func (w *Worker) startWrite(j *job, write Write) {
 	j.running, j.write = false, write
 	w.writes++
+	if mem.Mutant("accepted before its emitted records are stored") {
+		j.finish(wire.AckAccept, "")
+	}
+	if mem.Mutant("key goes on before its emitted records") {
+		delete(w.runningKeys, j.key)
+	}
 	write.Start(func(err error) {
 		w.driver.Post(func() {
 			j.write = nil
@@ -36,7 +47,7 @@ func (w *Worker) checkWrite(j *job) {
 	switch {
 	case w.now.Sub(j.expires) > w.RequestTimeout: // as for a job with an outcome
 		w.drop(j)
-	case w.view.Rules.Renew && w.now.After(j.renewAt):
+	case w.view.Rules.Renew && w.now.After(j.renewAt) && !mem.Mutant("lock not renewed for emitted records"):
 		j.setDue()
 	case !w.view.Rules.Renew && w.now.After(j.expires):
 		j.write.Abandon()

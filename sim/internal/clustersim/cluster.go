@@ -74,6 +74,7 @@ func runs[W workload](c *cluster) bool {
 // frequent lists what must happen in 200 seeds.
 var frequent = []string{
 	"repeat left out", "share record filtered",
+	"emitted record checked", "order of emitted records checked", "emitted record retried",
 	"append inside a single flush", "append inside a merged flush", "append inside a journal round", "flushed offset checked",
 	"file system shutdown", "shutdown of all file systems",
 	"plain Kafka batch acknowledged", "idempotent Kafka batch acknowledged",
@@ -99,6 +100,8 @@ var Rare = append([]string{
 	"keys passed a stuck one", "dead letter without members", "dead letter redriven", "share group after a loss",
 	"strict order after a redriven record", "strict order across added partitions", "redrive interrupted",
 	"keys passed many waiting ones", "keys passed a window of failing ones",
+	"emitted records in a strict queue with a filter", "emitted records of a failed handler", "emitted record refused", "emitted records abandoned",
+	"emitted records at their limit", "emitted records outlasted a lock", "worker stopped with pending writes",
 	"share groups after a restore", "share groups after a failback",
 	"standby returned from a drill", "standby gave up a lost tail",
 	"audited read in a notice", "audited write in a notice",

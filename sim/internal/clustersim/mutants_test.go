@@ -175,6 +175,11 @@ func TestShareMutants(t *testing.T) {
 		{"failing keys keep the window", "starves"},
 		{"waiting keys fill the window", "starves"},
 		{"member leaves a partition with locks", "lock of a living member"},
+		{"accepted before its emitted records are stored", "before its emitted records are stored"},
+		{"key goes on before its emitted records", "while the emitted records of"},
+		{"lock not renewed for emitted records", "has lost its lock"},
+		{"failed write counts an attempt", "counts an attempt"},
+		{"emitted records of a key sent together", "was stored before"},
 	} {
 		findMutants(t, []string{m.name}, func(seed uint64, trace io.Writer) world.Report {
 			r := runShares(seed, trace)

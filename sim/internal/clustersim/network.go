@@ -142,11 +142,13 @@ type conn struct {
 	closed   bool // the owner knows
 	fetches  bool // it has carried replica fetches, all of fetcher
 	fetcher  uint16
+	serve    func(*rpc.Call) // nil unless it has a session of its own
 }
 
 type exchange struct {
-	done   func(*mem.Buf, error)
-	padded bool // a heartbeat that measures the bandwidth for replicas
+	done    func(*mem.Buf, error)
+	written func(frame []byte) // if not nil, it sees the response, even if that never arrives
+	padded  bool               // a heartbeat that measures the bandwidth for replicas
 }
 
 var errRefused = fmt.Errorf("%w: %w", wire.ErrNotSent, syscall.ECONNREFUSED)
@@ -254,9 +256,12 @@ func (k *conn) GoBuf(req, resp wire.Message, done func(*mem.Buf, error)) {
 			}
 			k.respond(x, resp, frame, files)
 		})
-		if k.owner == nil {
+		switch {
+		case k.serve != nil:
+			k.serve(call)
+		case k.owner == nil:
 			k.server.b.ServeCall(call)
-		} else {
+		default:
 			k.server.b.ServePeerCall(call)
 		}
 		k.server.received(api)
@@ -279,6 +284,9 @@ func (k *conn) respond(x *exchange, resp wire.Message, frame []byte, files []wir
 	if err != nil {
 		k.reset()
 		return
+	}
+	if x.written != nil {
+		x.written(buf.B)
 	}
 	var delay time.Duration
 	if api := resp.API(); api == peer.APIReplicaFetch || api == peer.APIReplicaRead || x.padded {

@@ -26,6 +26,7 @@ const (
 
 // shares runs a share group for each kind of order, whose members speak Kafka's protocol.
 // They accept, release, reject, renew and abandon records, and they close, crash and vanish.
+// In some seeds, most members are the Go client's workers, which emit records; see shareWorker.
 // shares_history.go checks what they have seen against the topic and the dead letters.
 type shares struct {
 	c        *cluster
@@ -34,6 +35,7 @@ type shares struct {
 	groups   []*shareGroup
 	sent     map[string]*sentJob // by value
 	writing  int                 // requests and transactions
+	output   *shareOutput        // nil unless some members are workers
 	altering int                 // additions of partitions and of the strict group
 
 	stuck      bool          // the ordered group's members keep the hot key's record, and renew its lock
@@ -65,6 +67,8 @@ type shareGroup struct {
 	members  []*shareMember
 	history  map[string][]*delivery // by value
 	redrives []redrive              // in order of position
+
+	acceptedRuns map[string][]*handlerRun // that a worker has tried to accept, by the job's value
 
 	committed []wire.FetchedOffset // as last fetched
 	fetching  bool
@@ -129,7 +133,7 @@ func (w *shares) newGroup(name string) *shareGroup {
 		lock:          time.Duration(1+random.IntN(3)) * time.Second, backoff: [2]time.Duration{pause, 2 * pause},
 		limit: int16(2 + random.IntN(4)),
 	}
-	g := &shareGroup{shareRules: rules, name: name, history: map[string][]*delivery{}}
+	g := &shareGroup{shareRules: rules, name: name, history: map[string][]*delivery{}, acceptedRuns: map[string][]*handlerRun{}}
 	if w.living {
 		g.neverExpire()
 	}
@@ -191,6 +195,9 @@ func (w *shares) start() {
 	if !w.copied && c.OneIn("plan living members", 4) {
 		w.keepMembersAlive()
 	}
+	if !w.copied && c.OneIn("plan share output", 2) {
+		w.output = newShareOutput(w)
+	}
 	c.createTopic(shareTopic, sharePartitions, settings, func(topic wire.TopicID) {
 		w.client.createCoordinators([]wire.CoordinatorKind{wire.GroupCoordinator, wire.TxnCoordinator}, func() {
 			w.configure(w.groups, func() {
@@ -236,6 +243,9 @@ func (g *shareGroup) stored(image *coord.Image) string {
 func (w *shares) run() {
 	c := w.c
 	w.startMembers()
+	if w.output != nil {
+		w.output.start()
+	}
 	c.every("share restarts", 700*time.Millisecond, func() {
 		if g := w.groups[c.Rand("shares").IntN(len(w.groups))]; len(g.members) > 0 && !w.living {
 			i := c.Rand("shares").IntN(len(g.members))
@@ -337,6 +347,9 @@ func (w *shares) unsettled() string {
 	if w.topic == 0 || w.writing > 0 {
 		return "jobs are being written"
 	}
+	if w.output != nil && w.output.topic == 0 {
+		return "the topic for emitted records is being created"
+	}
 	if w.altering > 0 || w.groups[len(w.groups)-1].operating {
 		return "the operator of the share groups is at work"
 	}
@@ -365,9 +378,15 @@ func (w *shares) check() {
 	}
 	w.stuck = false
 	w.await(w.undrained)
+	if w.output != nil && c.OneIn("plan emit outage", 2) {
+		w.output.checkOutage()
+	}
 	w.stopMembers((*shareMember).crash)
 	w.await(func(g *shareGroup, o *shareOutcome) string {
 		w.checkHistory(g, o)
+		if w.output != nil {
+			w.output.check(g, o)
+		}
 		return ""
 	})
 }

@@ -20,7 +20,7 @@ const (
 
 // A delivery is a record in a response that a broker has written. Each acquisition is stored
 // first, so the counts put the deliveries of a record in order, whichever brokers made them. Only the
-// last may be repeated, to a later session of its member.
+// last may be repeated, to a later session of its member. One that a worker gives back leaves its count to the next.
 type delivery struct {
 	value           string
 	partition       int32
@@ -31,6 +31,7 @@ type delivery struct {
 	prompt          bool          // the broker was not paused in between
 	leaderEpoch     wire.Epoch
 	attempts        []*attempt
+	reclaimed       bool // the broker has told a worker that it already had the lock
 
 	inherited bool // another cluster made it; see shareCopy
 	doubtful  bool // and the copy may lack it
@@ -46,18 +47,28 @@ func (d *delivery) String() string {
 	return fmt.Sprintf("delivery %d to %s at %v", d.count, d.session.member.name, d.sentAt)
 }
 
+// tried returns the first attempt of a kind. A worker repeats those that have failed.
 func (d *delivery) tried(kind ackType) *attempt {
-	if n := len(d.attempts); n > 0 && d.attempts[n-1].kind == kind { // only renewals precede another
-		return d.attempts[n-1]
+	return d.firstAttempt(func(a *attempt) bool { return a.kind == kind })
+}
+
+func (d *delivery) confirmed(kind ackType) *attempt {
+	return d.firstAttempt(func(a *attempt) bool { return a.kind == kind && a.confirmedAt != never })
+}
+
+func (d *delivery) firstAttempt(matches func(*attempt) bool) *attempt {
+	if i := slices.IndexFunc(d.attempts, matches); i >= 0 {
+		return d.attempts[i]
 	}
 	return nil
 }
 
-func (d *delivery) confirmed(kind ackType) *attempt {
-	if a := d.tried(kind); a != nil && a.confirmedAt != never {
-		return a
+// givenBackAt returns when a worker first asked that d not count, or never.
+func (d *delivery) givenBackAt() time.Duration {
+	if a := d.tried(ackGiveBack); a != nil {
+		return a.sentAt
 	}
-	return nil
+	return never
 }
 
 func (w *shares) noteDelivery(g *shareGroup, d *delivery) {
@@ -240,7 +251,7 @@ func (g *shareGroup) deliveries(j job) (certain, last []*delivery) {
 		if a.session.member == b.session.member { // one fetch can wait while the leadership leaves and returns
 			byEpoch = cmp.Compare(a.leaderEpoch, b.leaderEpoch)
 		}
-		return cmp.Or(cmp.Compare(a.count, b.count), byEpoch, cmp.Compare(a.askedAt, b.askedAt))
+		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(g.giveBacksBefore(a), g.giveBacksBefore(b)), byEpoch, cmp.Compare(a.askedAt, b.askedAt))
 	})
 	if len(certain) == 0 {
 		return nil, last
@@ -250,6 +261,18 @@ func (g *shareGroup) deliveries(j job) (certain, last []*delivery) {
 		last = nil
 	}
 	return certain, append(last, final)
+}
+
+// giveBacksBefore counts the give-backs that may have left their count to d. It orders the deliveries with one count.
+func (g *shareGroup) giveBacksBefore(d *delivery) (n int) {
+	for _, other := range g.history[d.value] {
+		for _, a := range other.attempts {
+			if a.kind == ackGiveBack && other.count == d.count && a.sentAt <= d.sentAt && other.leaderEpoch <= d.leaderEpoch {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 func (w *shares) checkDeliveries(g *shareGroup, j job, deliveries []*delivery) {
@@ -278,6 +301,9 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	switch release := d.confirmed(ackRelease); {
 	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
 		return "was delivered after it was finished"
+	case d.givenBackAt() <= next.sentAt:
+		w.c.Count("record given back and delivered again")
+		return ""
 	case next.count == d.count && (d.count != g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
 		return "has two holders with one delivery count"
 	case release != nil && next.sentAt < release.sentAt+pause:
@@ -285,7 +311,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	case release != nil:
 		w.c.Count("released record delivered again")
 		return ""
-	case sameMember && next.session != d.session:
+	case sameMember && (next.session != d.session || next.reclaimed):
 		w.c.Count("lock passed to a later session")
 		return ""
 	case next.count > d.count+1: // the same may have happened, and the response was never written
@@ -295,7 +321,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	}
 	// A deposed leader may respond at any time, so otherwise only the request bounds the lock.
 	from := d.askedAt
-	if d.prompt && d.session.conn.server.owner == next.session.conn.server.owner && d.leaderEpoch == next.leaderEpoch {
+	if d.prompt && d.session.server() == next.session.server() && d.leaderEpoch == next.leaderEpoch {
 		from = max(from, d.sentAt-respondTime)
 	}
 	end := w.lockEnd(g, d, from)
@@ -315,9 +341,9 @@ func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Du
 			from = max(from, a.sentAt)
 		}
 	}
-	end := min(from+w.shortest(g.lock), d.session.member.closedAt)
+	end := min(from+w.shortest(g.lock), d.session.member.closedAfter(d.askedAt))
 	if !g.byKey {
-		end = min(end, d.session.conn.endedAt)
+		end = min(end, d.session.endedAt())
 	}
 	return end
 }
@@ -395,7 +421,7 @@ func (w *shares) endedAt(g *shareGroup, d *delivery, l *letter) time.Duration {
 	case d.count < g.limit: // the later responses were never written
 		return d.askedAt
 	case d.confirmed(ackRelease) == nil:
-		return w.lockEnd(g, d, d.askedAt)
+		return min(w.lockEnd(g, d, d.askedAt), d.givenBackAt())
 	}
 	if a == nil {
 		return never

@@ -27,11 +27,12 @@ const (
 	ackRelease
 	ackReject
 	ackRenew
-	ackNone // the member forgets the record
+	ackGiveBack // not in Kafka
+	ackNone     // the member forgets the record
 )
 
 func (t ackType) String() string {
-	return [...]string{"gap", "accept", "release", "reject", "renew", "abandon"}[t]
+	return [...]string{"gap", "accept", "release", "reject", "renew", "give back", "abandon"}[t]
 }
 
 // prefetchAt is how few records of a leader a slow member has left when it fetches more.
@@ -52,16 +53,44 @@ type shareMember struct {
 	closing  bool
 	closedAt time.Duration // when it first asked to close a session, which ends all its locks there; or never
 	ended    bool
+
+	worker *shareWorker // if not nil, it speaks the native protocol, and has no beats and sessions
 }
 
 // A shareSession lasts no longer than its connection, and the member's work ends with it.
 type shareSession struct {
 	member     *shareMember
 	conn       *kafkaConn
+	native     *queueConn // in place of conn and the fields below, for a worker
 	epoch      int32
 	partitions []int32 // that the broker fetches
 	work       []*shareTask
 	busy       bool
+}
+
+func (s *shareSession) server() *process {
+	if s.native != nil {
+		return s.native.server
+	}
+	return s.conn.server.owner
+}
+
+// endedAt returns when a running broker could first see the end of the connection, or never.
+func (s *shareSession) endedAt() time.Duration {
+	if s.native != nil {
+		return s.native.endedAt
+	}
+	return s.conn.endedAt
+}
+
+// closedAfter returns when the member first asked to close a session that may have had a lock from t on, or never.
+func (m *shareMember) closedAfter(t time.Duration) time.Duration {
+	if m.worker != nil { // it also closes the sessions that it no longer needs, and goes on
+		if i, _ := slices.BinarySearch(m.worker.closes, t); i < len(m.worker.closes) {
+			return m.worker.closes[i]
+		}
+	}
+	return m.closedAt
 }
 
 // A shareTask is an acquired offset, and what the member is going to do with it.
@@ -77,6 +106,10 @@ type shareTask struct {
 
 func (w *shares) startMember(g *shareGroup) *shareMember {
 	m := &shareMember{w: w, group: g, name: fmt.Sprintf("%s-%.8s", g.name, w.c.newID()), client: w.c.newClient(), closedAt: never}
+	if w.output != nil && !w.c.OneIn("share workers", 3) {
+		m.startWorker()
+		return m
+	}
 	m.slow = w.c.OneIn("slow share members", 3)
 	m.heartbeat()
 	m.poll()
@@ -115,6 +148,9 @@ func (m *shareMember) crash() {
 	}
 	if m.beats != nil {
 		m.beats.close()
+	}
+	if m.worker != nil {
+		m.worker.disconnect()
 	}
 }
 
