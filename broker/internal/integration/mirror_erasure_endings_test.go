@@ -1,0 +1,227 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/teralog/teralog/broker"
+	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testca"
+	"github.com/teralog/teralog/sim/testenv"
+	"github.com/teralog/teralog/storage/vfs"
+	"github.com/teralog/teralog/wire"
+	"github.com/teralog/teralog/wire/rpc"
+)
+
+// rejectMallory starts a worker of the strict queue "ship". stop returns the values that it has accepted.
+func (s *site) rejectMallory() (stop func() []string) {
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var worker sync.WaitGroup
+	var accepted []string
+	worker.Go(func() {
+		o := client.HandlerOptions{GroupOptions: client.GroupOptions{Group: "ship", Topics: []string{"orders"}}, Workers: 1}
+		_ = s.Handle(ctx, o, func(_ context.Context, d client.Delivery) error {
+			if string(d.Value) == "Mallory" {
+				return client.Permanent(errors.New("declined"))
+			}
+			accepted = append(accepted, string(d.Value))
+			return nil
+		})
+	})
+	return func() []string {
+		cancel()
+		worker.Wait()
+		return accepted
+	}
+}
+
+// blockBehindMallory leaves a record of a strict queue waiting behind Mallory's dead letter, and mirrors both to b.
+func blockBehindMallory(a, b *site) {
+	a.must(a.Operator().AlterGroup(a.ctx, "ship", client.GroupChange{Set: settings("share.order=strict")}))
+	a.must(a.write("orders", "Mallory next"))
+	stop := a.rejectMallory()
+	time.Sleep(10 * time.Second)
+	a.want("accepted", stop(), "[]")
+	b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+	b.settle("dr")
+}
+
+func TestKeyGoesOnWhenAFailbackErasesItsLetter(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		blockBehindMallory(a, b)
+		b.force("dr")
+		stop := b.rejectMallory()
+		defer stop()
+		time.Sleep(10 * time.Second)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureRemains, "promoted")
+		a.reverse(b, "*")
+		time.Sleep(3 * time.Minute)
+		b.wantOnDisk("Mallory", false)
+		b.want("accepted", stop(), "[next]")
+	})
+}
+
+func TestKeyGoesOnAfterThePromotionOfAMirrorThatHasErasedItsLetter(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		blockBehindMallory(a, b)
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		a.eraseValue("Mallory")
+		time.Sleep(time.Minute)
+		a.Kill(1)
+		b.force("dr")
+		stop := b.rejectMallory()
+		time.Sleep(2 * time.Minute)
+		b.want("accepted", stop(), "[next]")
+	})
+}
+
+func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
+	testenv.Medium(t)
+	for _, where := range []string{"source", "standby"} {
+		t.Run(where, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.create("orders-state", 1, compactPolicy, wire.Setting{Key: "trash.period", Value: "3d"})
+				a.must(a.write("orders-state", "Mallory"))
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				if where == "standby" {
+					b.drop("orders-state")
+					a.wantErasedOrNamed(a.eraseIn("Mallory", "orders-state"), b)
+					return
+				}
+				b.Kill(1)
+				a.must(a.write("orders-state", "Mallory-new"))
+				id := a.eraseIn("Mallory", "orders-state")
+				a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+				a.drop("orders-state")
+				b.Restart()
+				defer func() { a.t.Log("the mirror's problem:", b.status("dr").Problem()) }()
+				a.wantErasedOrNamed(id, b)
+			})
+		})
+	}
+}
+
+func TestReceiptNamesTheMirrorOfACopyThatIsDeleted(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		c := newSite(a.t, a.Net, vfs.NewMemFS(1), "c", 1)
+		mirroredPerson(a, b)
+		c.must(c.CreateMirror(c.ctx, b.spec("next")))
+		c.settle("next")
+		c.Kill(1)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "mirror next@")
+		a.drop("orders")
+		time.Sleep(10 * time.Second)
+		b.drop("orders")
+		a.wantUnconfirmedWhileOnDisk(id, c)
+	})
+}
+
+func TestReceiptWaitsForTheFilesOfACopyThatIsDeleted(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 3, func(a, b *site) {
+		mirroredPerson(a, b)
+		b.Kill(3)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "node 3")
+		a.drop("orders")
+		time.Sleep(10 * time.Second)
+		b.drop("orders")
+		a.wantUnconfirmedWhileOnDisk(id, b)
+	})
+}
+
+// wantUnconfirmedWhileOnDisk fails if a receipt is confirmed after two minutes, and the holder's files have Mallory.
+func (s *site) wantUnconfirmedWhileOnDisk(id string, holder *site) {
+	s.t.Helper()
+	time.Sleep(2 * time.Minute)
+	if e := value(s.Operator().DescribeErasure(s.ctx, id))(s); e.State == wire.ErasureConfirmed {
+		s.t.Logf("the receipt is confirmed: %v", e.Statements)
+		holder.wantOnDisk("Mallory", false)
+	}
+}
+
+func TestReceiptNamesTheCopiesOfAMirrorWhoseNameIsUsedAgain(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.create("payments", 1)
+		mirroredPerson(a, b)
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "has been deleted")
+		spec := a.spec("dr")
+		spec.Topics = []string{"payments"}
+		b.must(b.CreateMirror(b.ctx, spec))
+		b.settle("dr")
+		a.wantErasedOrNamed(id, b)
+	})
+}
+
+func TestErasureEndsAfterATopicItsCopyAndItsMirrorAreDeleted(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		mirroredPerson(a, b)
+		a.drop("orders")
+		time.Sleep(time.Minute)
+		b.drop("orders")
+		b.must(b.DeleteMirror(b.ctx, "dr"))
+		time.Sleep(time.Minute)
+		a.create("orders", 1)
+		a.must(a.write("orders", "Mallory"))
+		a.wantErasedOrNamed(a.eraseValue("Mallory"), b)
+	})
+}
+
+func TestErasureEndsBesideTrashedRetriesOrLettersWithLogins(t *testing.T) {
+	testenv.Medium(t)
+	password := testca.Write(t, t.TempDir(), "password", []byte("secret"), 0o600)
+	logins := func(c *broker.Config, _ *broker.Env) {
+		c.Auth, c.AdminPasswordFile, c.AllowInsecureAuth = "scram", password, true
+	}
+	for _, topic := range []string{wire.DeadLetterTopic("pay"), wire.RetryTopic("pay", "orders")} {
+		t.Run(topic, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network, store := rpc.NewMemNet(), vfs.NewMemFS(1)
+				a, b := newSite(t, network, store, "a", 1, logins), newSite(t, network, store, "b", 1, logins)
+				a.create("orders", 1)
+				a.must(a.write("orders", "bad-Mallory bad-other Mallory other"))
+				a.handle("pay", "orders", client.RetryOrdered, 20*time.Second, true)
+				a.must(a.CreateUser(a.ctx, wire.User{Name: "dr"}, "secret"))
+				a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: "orders", Op: wire.OpRead},
+					wire.ACL{Principal: "dr", Type: wire.ResourceGroup, Name: "pay", Op: wire.OpRead}))
+				spec := a.spec("dr")
+				spec.Access = wire.MirrorAccess{User: "dr", Password: "secret"}
+				b.must(b.CreateMirror(b.ctx, spec))
+				time.Sleep(20 * time.Second)
+				b.want("the copy has records", b.values(topic) != "", true)
+				a.set(topic, "trash.period", "3d")
+				a.drop(topic)
+				a.wantErasedOrNamed(a.eraseValue("Mallory"), b)
+			})
+		})
+	}
+}
+
+func TestErasureEndsWhenAPausedMirrorDeletesItsLastCopyAndResumes(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		mirroredPerson(a, b)
+		b.must(b.PauseMirror(b.ctx, "dr"))
+		id := a.eraseValue("Mallory")
+		time.Sleep(time.Minute)
+		a.drop("orders")
+		time.Sleep(time.Minute)
+		b.drop("orders")
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		a.wantErasedOrNamed(id, b)
+	})
+}
