@@ -4223,6 +4223,7 @@ func (*MirrorErasuresRequest) API() API { return APIMirrorErasures }
 func (m *MirrorErasuresRequest) AppendTo(dst []byte, v Version) []byte {
 	dst = Append8(dst, m.Action)
 	dst = AppendString(dst, m.Mirror)
+	dst = append(dst, m.Created[:]...)
 	dst = Append8(dst, m.Role)
 	dst = Append64(dst, m.Record)
 	dst = AppendCount(dst, len(m.Topics))
@@ -4241,6 +4242,7 @@ func (m *MirrorErasuresRequest) AppendTo(dst []byte, v Version) []byte {
 func (m *MirrorErasuresRequest) Decode(r *Reader, v Version) {
 	m.Action = r.U8()
 	m.Mirror = r.String()
+	m.Created = r.UUID()
 	m.Role = FollowerRole(r.U8())
 	m.Record = r.I64()
 	m.Topics = Resize(m.Topics, r.ArrayLen(8))

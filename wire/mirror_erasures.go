@@ -8,6 +8,7 @@ package wire
 type MirrorErasuresRequest struct {
 	Action  uint8
 	Mirror  string // as in a MirrorHoldRequest
+	Created UUID   // tells the mirror from an earlier one of its name
 	Role    FollowerRole
 	Record  int64 // the version of the mirror in its cluster, which orders its roles
 	Topics  []TopicID

@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
@@ -42,16 +43,17 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 			} else if req.Mirror == unnamedMirror {
 				return host.Invalid("the name %s is reserved", unnamedMirror)
 			}
-			f := follower{followerIndex: s.followersIn(image), name: req.Mirror, who: who, record: req.Record, role: min(req.Role, wire.FollowerTooOld)}
+			f := follower{followerIndex: s.followersIn(image), name: req.Mirror, who: who, created: req.Created, record: req.Record, role: min(req.Role, wire.FollowerTooOld)}
 			f.copied, f.topics = map[wire.TopicID]bool{}, map[wire.TopicID]string{}
 			for _, id := range req.Topics {
 				t := image.TopicByID(id)
-				if f.copied[id] = true; readable(id) {
+				switch f.copied[id] = true; {
+				case readable(id), t != nil && t.Trashed() && f.isRegistered(id): // the right to read dead letters ends in the trash
 					f.topics[id] = t.Name
-				} else if t == nil && f.isRegistered(id) {
+				case t == nil && f.isRegistered(id):
 					f.topics[id] = f.deleted[id]
 				}
-				if t == nil || t.Trashed() && readable(id) {
+				if t == nil || t.Trashed() && f.topics[id] != "" {
 					resp.Deleted = append(resp.Deleted, id)
 				}
 			}
@@ -81,12 +83,13 @@ func erasuresVersion(image *coord.Image) int64 {
 // A follower is another cluster's mirror during one request.
 type follower struct {
 	*followerIndex
-	name   string
-	who    *admission.Caller
-	record int64
-	role   wire.FollowerRole
-	copied map[wire.TopicID]bool   // the topics of which it has copies
-	topics map[wire.TopicID]string // the names of those that it may read, or had registered before their deletion
+	name    string
+	who     *admission.Caller
+	created wire.UUID
+	record  int64
+	role    wire.FollowerRole
+	copied  map[wire.TopicID]bool   // the topics of which it has copies
+	topics  map[wire.TopicID]string // the names of those that it may read, or had registered before their deletion
 }
 
 func (f follower) isRegistered(id wire.TopicID) bool {
@@ -94,9 +97,10 @@ func (f follower) isRegistered(id wire.TopicID) bool {
 	return found
 }
 
-// register returns the operations that store the follower's topics and role. They begin with the deletion of the notes that this outdates.
+// register returns the operations that store the follower's topics and role. They begin with those of reviseReports.
 func (f follower) register() ([]coord.Op, error) {
-	var ops, notes []coord.Op
+	var ops []coord.Op
+	dropped, heirs := map[wire.TopicID]bool{}, map[wire.TopicID]string{}
 	added, changed := maps.Clone(f.topics), map[wire.TopicID]bool{}
 	versions, others := map[wire.TopicID]int64{}, map[wire.TopicID]int{}
 	for item := range f.image.Items(meta.FollowersTable, "") {
@@ -105,16 +109,23 @@ func (f follower) register() ([]coord.Op, error) {
 		switch {
 		case same && !own: // or any reader could confirm in its name
 			return nil, wire.Errorf(wire.CodeDenied, "another user has registered mirror %s; run `teralog mirror delete %[1]s` in its source first", f.name)
-		case same && known.Role != f.role && f.record < known.Record:
+		case same && (known.Role != f.role || known.Created != f.created) && f.record < known.Record:
 			return nil, host.Invalid("a later request of mirror %s has changed its role", f.name)
 		case same && f.topics[id] != "":
 			versions[id] = item.Version
 			if known.Role == f.role || f.role != wire.FollowerActive { // a promotion keeps what has been confirmed
 				delete(added, id)
 			}
-			changed[id] = known.Role != f.role
-		case same && !f.copied[id],
-			own && f.topics[id] != "" && f.role == wire.FollowerActive && known.Role != wire.FollowerActive && meta.SameCluster(known.Mirror, f.name): // it has taken that copy over
+			changed[id] = known.Role != f.role || known.Created != f.created
+		case same && known.Created != f.created && !f.copied[id]: // an earlier mirror of that name has left the copy behind
+			known.Mirror = strings.Replace(f.name, "@", fmt.Sprintf(".%x@", known.Created[:4]), 1)
+			if known.Role == wire.FollowerActive {
+				known.Role = wire.FollowerDeleted
+			}
+			ops, heirs[id] = append(ops, known.Op(), coord.Op{Table: meta.FollowersTable, Key: item.Key, Delete: true}), known.Mirror
+		case same && !f.copied[id]:
+			ops, dropped[id] = append(ops, coord.Op{Table: meta.FollowersTable, Key: item.Key, Delete: true}), true
+		case own && f.topics[id] != "" && f.role == wire.FollowerActive && known.Role != wire.FollowerActive && meta.SameCluster(known.Mirror, f.name): // it has taken that copy over
 			ops = append(ops, coord.Op{Table: meta.FollowersTable, Key: item.Key, Delete: true})
 		default:
 			others[id]++
@@ -125,7 +136,7 @@ func (f follower) register() ([]coord.Op, error) {
 			return nil, tooManyMirrors(f.image.TopicByID(id))
 		}
 		if added[id] != "" || changed[id] {
-			op := meta.Follower{Topic: id, TopicName: f.topics[id], Mirror: f.name, Role: f.role, Record: f.record, User: f.who.Principal}.Op()
+			op := meta.Follower{Topic: id, TopicName: f.topics[id], Mirror: f.name, Created: f.created, Role: f.role, Record: f.record, User: f.who.Principal}.Op()
 			op.Expect = cmp.Or(versions[id], coord.Absent)
 			ops = append(ops, op)
 			if item, found := f.image.Get(meta.FollowersTable, meta.TopicPrefix(id)+unnamedMirror); found && meta.ReadFollower(item).User == f.who.Principal {
@@ -136,18 +147,32 @@ func (f follower) register() ([]coord.Op, error) {
 	if len(ops) == 0 {
 		return nil, nil
 	}
+	return append(f.reviseReports(added, dropped, heirs), ops...), nil
+}
+
+// reviseReports returns the operations that fit the follower's reports to its new registrations. It has added some
+// topics, and dropped its copies of others. heirs has the names under which the copies of an earlier mirror stay registered.
+func (f follower) reviseReports(added map[wire.TopicID]string, dropped map[wire.TopicID]bool, heirs map[wire.TopicID]string) (ops []coord.Op) {
 	for h := range erased.Headers(f.image) {
-		note, item := reportOf(f.image, h.ID, f.name)
-		if item.Version == 0 {
-			continue
+		report, item := reportOf(f.image, h.ID, f.name)
+		done := item.Version > h.Version && report.State <= wire.ErasureRemains
+		var isAdded, isDropped, isInherited, stays bool
+		for _, id := range f.topicsOf(h) {
+			isAdded, isDropped, isInherited = isAdded || added[id] != "", isDropped || dropped[id], isInherited || heirs[id] != ""
+			stays = stays || f.copied[id] && f.isRegistered(id)
+			if heirs[id] != "" && done {
+				ops = append(ops, erased.NoteOp(h.ID, wire.ErasureStatement{State: report.State, Subject: mirrorSubject(heirs[id]), Detail: report.Detail}))
+			}
 		}
-		concerned := f.topicsOf(h)
-		isAdded := slices.ContainsFunc(concerned, func(id wire.TopicID) bool { return added[id] != "" })
-		if isAdded || note.State > wire.ErasureRemains && slices.ContainsFunc(concerned, f.isRegistered) {
-			notes = append(notes, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
+		switch {
+		case isDropped && !done && !stays && !isAdded:
+			ops = append(ops, erased.NoteOp(h.ID, wire.ErasureStatement{State: wire.ErasureRemains, Subject: mirrorSubject(f.name),
+				Detail: "it deleted its copy before it had confirmed, so its own mirrors, or brokers that were down, may have the records"}))
+		case item.Version != 0 && (isAdded || isInherited && !stays || report.State > wire.ErasureRemains && (stays || isDropped || isInherited)):
+			ops = append(ops, coord.Op{Table: erased.NotesTable, Key: item.Key, Delete: true})
 		}
 	}
-	return append(notes, ops...), nil
+	return ops
 }
 
 // offer adds the erasures that the follower has yet to confirm to resp, and returns the operations that store its reports.
@@ -228,7 +253,7 @@ func (f follower) share(h erased.Header) (e wire.MirroredErasure, withheld bool)
 			if slices.Contains(h.Topics, p.Topic) {
 				e.Topics = append(e.Topics, p.Topic)
 			}
-			p.Topic, p.CompactTo, offered = "", 0, len(p.Records()) > 0 // the copy can no longer be compared with a compacted source
+			offered = true
 		}
 		if offered && p.PurgeTo == 0 {
 			e.Parts, keys = append(e.Parts, wire.MirroredPart{Data: p.Encode()}), append(keys, p.Key())

@@ -9,7 +9,7 @@ import (
 
 // FollowersTable holds, on a source, a Follower by "topic id/mirror@cluster". An item outlasts its topic, as the mirror's copy does.
 //
-//	| role u8 | record i64 | topic's name string | user |
+//	| role u8 | record i64 | created uuid | topic's name string | user |
 const FollowersTable = "mirror.followers"
 
 // SourceSubject is that of the statement with which a standby's receipt waits for its source.
@@ -20,6 +20,7 @@ type Follower struct {
 	Topic     wire.TopicID
 	TopicName string
 	Mirror    string
+	Created   wire.UUID // the ID of its Record
 	Role      wire.FollowerRole
 	Record    int64  // the version of the mirror's record when it took that role
 	User      string // who has registered it
@@ -29,14 +30,14 @@ type Follower struct {
 func ReadFollower(item coord.Item) (f Follower) {
 	r := wire.NewReader(item.Value)
 	f.Topic, f.Mirror = SplitKey(item.Key)
-	f.Role, f.Record, f.TopicName = wire.FollowerRole(r.U8()), r.I64(), r.String()
+	f.Role, f.Record, f.Created, f.TopicName = wire.FollowerRole(r.U8()), r.I64(), r.UUID(), r.String()
 	f.User = string(item.Value[len(item.Value)-r.Left():])
 	return f
 }
 
 // Op stores f unconditionally.
 func (f Follower) Op() coord.Op {
-	value := wire.AppendString(wire.Append64([]byte{byte(f.Role)}, f.Record), f.TopicName)
+	value := wire.AppendString(append(wire.Append64([]byte{byte(f.Role)}, f.Record), f.Created[:]...), f.TopicName)
 	return coord.Op{Table: FollowersTable, Key: TopicPrefix(f.Topic) + f.Mirror, Value: append(value, f.User...)}
 }
 

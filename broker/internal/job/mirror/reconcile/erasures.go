@@ -36,6 +36,7 @@ type erasureFollower struct {
 	seen    *coord.Image
 	inputs  [3]int64 // of this cluster's metadata, from which links and role follow
 	links   map[wire.TopicID]meta.Link
+	deleted []wire.TopicID // of the links' sources, by the last response
 	role    wire.FollowerRole
 	version int64 // of the source, if it had no work then; else 0
 	cursor  int64
@@ -60,7 +61,7 @@ func (f *erasureFollower) tick() {
 	f.Coroutines.Go(f.sync, func(err error) {
 		f.busy, f.problem, f.dueAt = false, "", f.Now().Mono+manageEvery
 		switch {
-		case f.links == nil && err == nil && stage == meta.Running: // the source must learn of a new copy soon
+		case len(f.links) == 0 && f.version != 0 && stage == meta.Running: // the source must learn of a new copy soon
 			f.dueAt = 0
 		case err == nil || err == host.ErrWait:
 		case f.role == wire.FollowerPromoted: // its source may be gone for good
@@ -75,7 +76,7 @@ func (f *erasureFollower) sync(co *task.Coro) error {
 	if err := f.update(co); err != nil {
 		return err
 	}
-	if f.version != 0 && (f.role > wire.FollowerFailback || len(f.links) == 0) || f.links == nil {
+	if f.version != 0 && (f.role > wire.FollowerFailback || len(f.links) == 0) {
 		return nil
 	}
 	err := f.exchange(co)
@@ -105,9 +106,7 @@ func (f *erasureFollower) update(co *task.Coro) error {
 		}
 	}
 	all := meta.StoredLinksOf(f.Image(), f.Name)
-	if len(all) > 0 || f.links != nil {
-		f.links = map[wire.TopicID]meta.Link{}
-	}
+	f.links = map[wire.TopicID]meta.Link{}
 	for _, l := range all {
 		f.links[l.Source] = l
 	}
@@ -201,7 +200,7 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 	if err := f.Confirm(co); err != nil {
 		return err
 	}
-	req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: holderName(f.Name, f.Cluster), Role: f.role, Record: f.Version}
+	req := &wire.MirrorErasuresRequest{Action: wire.MirrorErasuresSync, Mirror: holderName(f.Name, f.Cluster), Created: f.ID, Role: f.role, Record: f.Version}
 	req.Version, req.Reports = f.cursor, f.reports()
 	for id := range f.links {
 		req.Topics = append(req.Topics, id)
@@ -216,7 +215,7 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 		return err
 	}
 	before := f.pending
-	f.version, f.cursor, f.pending = 0, resp.Cursor, map[string]*followedErasure{}
+	f.version, f.cursor, f.pending, f.deleted = 0, resp.Cursor, map[string]*followedErasure{}, resp.Deleted
 	for _, e := range resp.Erasures {
 		if known := before[e.ID]; known != nil && known.digest == e.Digest && len(e.Topics) == 0 {
 			f.pending[e.ID] = known
@@ -230,24 +229,29 @@ func (f *erasureFollower) exchange(co *task.Coro) error {
 	if len(resp.Erasures)+len(f.pending) == 0 && !resp.Withheld { // the version does not show a change of rights
 		f.version = resp.Version
 	}
-	if failure := f.put(co, f.nameOrphans(resp.Deleted)); failure != nil {
+	if failure := f.put(co, f.nameOrphans()); failure != nil {
 		f.pending = nil // so that no report lacks those statements
 		return failure
 	}
-	return errors.Join(err, f.settle(co, resp.Deleted))
+	return errors.Join(err, f.settle(co))
 }
 
-const orphanDetail = "the source has deleted the topic, so this copy may have records that were not found; delete it"
+const orphanDetail = "it is in the trash, or the source has deleted the topic, so it may have records that were not found; delete it for good"
 
-func isOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
+func namesOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
 
-// nameOrphans returns the operations that name the copies of deleted topics in the receipts of the pending erasures.
-// Such a copy keeps older values, its last cut's delayed records, and records that the source could not search.
-func (f *erasureFollower) nameOrphans(deleted []wire.TopicID) (ops []coord.Op) {
+// isOrphan reports whether a copy no longer follows its source, and cannot be compared with it.
+func (f *erasureFollower) isOrphan(l meta.Link) bool {
+	return l.Topic.Trashed() || slices.Contains(f.deleted, l.Source)
+}
+
+// nameOrphans returns the operations that name such copies in the receipts of the pending erasures.
+// One keeps older values, its last cut's delayed records, and records that the source could not search.
+func (f *erasureFollower) nameOrphans() (ops []coord.Op) {
 	image := f.Image()
-	for _, source := range deleted {
-		l, linked := f.links[source]
-		if !linked {
+	for _, source := range slices.Sorted(maps.Keys(f.links)) {
+		l := f.links[source]
+		if !f.isOrphan(l) {
 			continue
 		}
 		name := l.Topic.Name
@@ -310,8 +314,25 @@ func (f *erasureFollower) reports() (all []wire.ErasureReport) {
 	return all
 }
 
-// apply stores an erasure for the local topics.
+var errLettersLater = wire.Errorf(wire.CodeConflict, "the search for copies has yet to discard the dead letters")
+
+// apply stores an erasure for the local topics. A writable topic's dead letters follow the search
+// for copies, since a queue lets a key go on after a discard, and not when its letter just vanishes.
 func (f *erasureFollower) apply(co *task.Coro, e wire.MirroredErasure) error {
+	h, _ := erased.Find(f.Image(), e.ID)
+	var later error
+	e.Parts = slices.DeleteFunc(slices.Clone(e.Parts), func(p wire.MirroredPart) bool {
+		l, linked := f.links[erased.PartOf(coord.Item{Value: p.Data}).Partition.Topic]
+		waits := linked && l.Promoted() && wire.IsDeadLetterTopic(l.Topic.Name) && h.Phase < erased.Swept
+		if waits {
+			later = errLettersLater
+		}
+		return waits
+	})
+	return cmp.Or(f.store(co, e), later)
+}
+
+func (f *erasureFollower) store(co *task.Coro, e wire.MirroredErasure) error {
 	if !erased.ValidID(e.ID) || len(e.Topics) == 0 || len(e.User)+len(e.Reference) > coord.MaxKeyBytes {
 		return errors.New("the source has sent a malformed erasure")
 	}
@@ -364,14 +385,20 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 		return nil, nil
 	}
 	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
+	if f.isOrphan(l) {
+		like.CompactTo = 0
+	}
 	if f.Image().Partition(like.Partition) == nil {
-		if p.Topic == "" { // the source has deleted it
+		if f.isOrphan(l) {
 			return nil, nil
 		}
 		return nil, fmt.Errorf("%s/%d has no copy yet", l.Topic.Name, n)
 	}
 	for i := range records.Within(-1, 0) { // delayed records come first
 		records[i].Batch -= delay.MoveShift
+	}
+	if len(records) == 0 && like.CompactTo == 0 {
+		return nil, nil
 	}
 	parts := erased.NewParts(like, records)
 	isNew := func(r wire.ErasedRecord) bool { return !wire.ErasedRecords(known[like.Partition]).Has(r) }
@@ -385,7 +412,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 			return nil, nil
 		}
 		return erased.NewParts(like, records), nil
-	case p.CompactTo > 0 && f.FailureOf(like.Partition) == nil:
+	case like.CompactTo > 0 && f.FailureOf(like.Partition) == nil:
 		older, err := verify.Superseded(co, f.Instance, l, n, records.Stored(), p.CompactTo)
 		if err != nil || len(older) == 0 {
 			return parts, err
@@ -397,7 +424,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 
 // settle starts the last search for the copies of each erasure that the source has finished, once the mirror has caught up
 // with that. It waits for two cuts, since the checkpointer drops the old pages of delayed records when it takes the second.
-func (f *erasureFollower) settle(co *task.Coro, deleted []wire.TopicID) error {
+func (f *erasureFollower) settle(co *task.Coro) error {
 	var reached *time.Duration
 	var ops []coord.Op
 	for id, e := range f.pending {
@@ -405,7 +432,7 @@ func (f *erasureFollower) settle(co *task.Coro, deleted []wire.TopicID) error {
 			continue
 		}
 		if reached == nil {
-			reached = new(f.reached(co, deleted))
+			reached = new(f.reached(co))
 		}
 		switch h, _ := erased.Find(f.Image(), id); {
 		case *reached < e.since:
@@ -428,7 +455,7 @@ func (f *erasureFollower) settle(co *task.Coro, deleted []wire.TopicID) error {
 
 // reached returns the time of the source's state that the mirror's cut, retries and dead letters have reached, or -1.
 // The copy of a deleted topic lags for ever. It has all that it will get, and the search here covers it.
-func (f *erasureFollower) reached(co *task.Coro, deleted []wire.TopicID) time.Duration {
+func (f *erasureFollower) reached(co *task.Coro) time.Duration {
 	asked := f.Now().Mono
 	status := Gather(co, f.Host, f.Image(), f.Record)
 	lags := []int64{0}
@@ -439,7 +466,7 @@ func (f *erasureFollower) reached(co *task.Coro, deleted []wire.TopicID) time.Du
 		lags = append(lags, status.Cut.AgeMillis)
 	}
 	for _, p := range status.Partitions {
-		ended := p.Error != "" && slices.Contains(deleted, p.SourceTopic)
+		ended := p.Error != "" && slices.Contains(f.deleted, p.SourceTopic)
 		if meta.IsHandlerTopic(p.Topic) && f.FailureOf(p.ID) == nil && !ended {
 			lags = append(lags, p.LagMillis, fetch.CurrentFor.Milliseconds())
 		}
