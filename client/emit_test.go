@@ -200,6 +200,33 @@ func TestEmitSurvivesALostSessionAndAFailover(t *testing.T) {
 	})
 }
 
+// Each restart counts a delivery, and late deliveries are made one by one. At that pace, the
+// worker could not reclaim a window of locks before they ran out.
+func TestEmitKeepsAWindowOfLocksThroughRestarts(t *testing.T) {
+	testenv.Medium(t)
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), 10*time.Minute)
+		defer cancel()
+		r.ctx = ctx
+		r.makeQueue()
+		r.produce(2000, 2000)
+		var seen numberLog
+		wait := r.work(queueOptions(8), seen.forward)
+		time.Sleep(5 * time.Second)
+		r.Net.SetDelay(10 * time.Millisecond)
+		for range 5 {
+			r.Stop(1)
+			r.Restart()
+			time.Sleep(45 * time.Second)
+		}
+		r.createTopic("out", 1)
+		wait()
+		r.equal("dead letters", len(r.deadLetters()), 0)
+		r.wantOnce(&seen)
+		r.wantOnce(r.emitted())
+	})
+}
+
 func TestEmitIsBoundedAndAStopAcknowledgesNothing(t *testing.T) {
 	inGroupAndQueue(t, 1, func(r *groupRig, o client.HandlerOptions) {
 		r.produce(20, 20)

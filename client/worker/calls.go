@@ -99,10 +99,12 @@ func (w *Worker) nextCall() *Call {
 
 // mayAdd keeps a repeated delivery to the records of its response. The broker makes those fewer
 // each time, so that a record which fails its whole call takes no others to the dead letters.
+// It does not do so for reclaimed locks, so a record that first arrives with one runs alone.
 func (c *Call) mayAdd(j *job) bool {
 	first := c.jobs[0]
 	sameResponse := first.response == j.response && j.response == c.jobs[len(c.jobs)-1].response
-	return !first.Omitted && !j.Omitted && (sameResponse || !c.repeats && j.Deliveries <= 1)
+	alone := first.Omitted || first.Inherited || j.Omitted || j.Inherited
+	return !alone && (sameResponse || !c.repeats && j.Deliveries <= 1)
 }
 
 func (w *Worker) mayStart(j *job) bool {

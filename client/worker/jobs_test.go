@@ -101,7 +101,7 @@ func TestPaceAveragesUnevenCalls(t *testing.T) {
 	}
 }
 
-// Each response lists its records as KEY or KEY*DELIVERIES. The key - is null, and ! is an omitted record.
+// Each response lists its records as KEY or KEY*DELIVERIES. The key - is null, ! is an omitted record, and ^ an inherited one.
 func TestFormingOfCalls(t *testing.T) {
 	f := func(workers, maxBatch int, want string, responses ...string) {
 		t.Helper()
@@ -109,7 +109,7 @@ func TestFormingOfCalls(t *testing.T) {
 		for _, response := range responses {
 			w.responses++
 			for text := range strings.FieldsSeq(response) {
-				r := wire.QueueRecord{Offset: offset, Deliveries: 1, Omitted: text == "!"}
+				r := wire.QueueRecord{Offset: offset, Deliveries: 1, Omitted: text == "!", Inherited: text[0] == '^'}
 				r.Key = wire.NullableBytes{Null: text == "-", Bytes: []byte(text[:1])}
 				fmt.Sscanf(text[1:], "*%d", &r.Deliveries)
 				w.receive(w.sessionOn(1), Record{QueueRecord: r}, 1000)
@@ -135,6 +135,7 @@ func TestFormingOfCalls(t *testing.T) {
 	f(9, 9, "[[0 2] [1 3]] 0", "a a b b")
 	f(9, 9, "[[0] [1 2] [3] [4 5]] 0", "a", "b*3 c", "d*5", "e", "f")
 	f(9, 9, "[[0] [1] [2]] 0", "a ! b")
+	f(9, 9, "[[0] [1] [2 3]] 0", "a*5 ^*5 b*5 c*5")
 }
 
 // The acknowledgements of a failing partition stay due, and may fill a whole request.

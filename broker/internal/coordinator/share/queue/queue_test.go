@@ -205,6 +205,25 @@ func TestLastDeliveryIsRepeatedOnceAfterAFailover(t *testing.T) {
 	r.expect(state.Holder{Member: 1, Session: 3}, 9, "")
 }
 
+func TestResumedDeliveriesDoNotShrink(t *testing.T) {
+	r := newRig(t, func(r *Rules) { r.MaxDeliveries = 2 })
+	r.append("", "", "", "")
+	r.expect(member(1), 9, "0 1 2 3")
+	r.failOver()
+	later := state.Holder{Member: 1, Session: 2}
+	r.expect(later, 9, "0:2")
+	f := func(resumes bool, want int) {
+		t.Helper()
+		picks := r.q.Take(&Taker{Holder: later, Records: 9, Bytes: 1 << 20, Reclaim: true, Resumes: resumes}, r.now.Mono)
+		if len(picks) != want {
+			t.Fatalf("took %d records, want %d", len(picks), want)
+		}
+	}
+
+	f(false, 1) // Kafka's clients process them anew, also while they leave the partition
+	f(true, 2)
+}
+
 // A session outlasts its broker's leadership, so a lock may return to it by way of another broker.
 func TestLockReturnsToASessionWithItsLeader(t *testing.T) {
 	r := newRig(t, func(r *Rules) { r.MaxDeliveries = 2 })

@@ -16,6 +16,9 @@ type Taker struct {
 	Records, Bytes int  // that it still takes; its first record may have any size
 	Taken          int  // records
 	Reclaim        bool // it takes only inherited locks
+	// Resumes says that the member goes on with its work on inherited records, so their deliveries
+	// need not shrink. If they did, it might not get all of its locks back before they run out.
+	Resumes bool
 	// Refuses, if set, keeps a record from being taken.
 	Refuses func(Pick) bool
 
@@ -156,9 +159,10 @@ func (q *Queue) takeTracked(t *Taker) (picks []Pick) {
 
 // offer adds r to picks if t takes it.
 func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
-	space := min(t.Records, q.retries.maxDelivery(r, q.rules.MaxDeliveries)-t.Taken)
-	size := int(p.Ref().End - p.Ref().Start)
-	p.Inherited = r.kind == state.Locked
+	space, size := t.Records, int(p.Ref().End-p.Ref().Start)
+	if p.Inherited = r.kind == state.Locked; !p.Inherited || !t.Resumes {
+		space = min(space, q.retries.maxDelivery(r, q.rules.MaxDeliveries)-t.Taken)
+	}
 	switch {
 	case space <= 0:
 		return picks
