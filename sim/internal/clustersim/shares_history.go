@@ -324,7 +324,7 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	if d.prompt && d.session.server() == next.session.server() && d.leaderEpoch == next.leaderEpoch {
 		from = max(from, d.sentAt-respondTime)
 	}
-	end := w.lockEnd(g, d, from)
+	end := w.lockEnd(g, d, next, from)
 	if release := d.tried(ackRelease); release != nil {
 		end = min(end, release.sentAt+pause)
 	}
@@ -334,14 +334,14 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	return ""
 }
 
-// lockEnd returns the earliest time at which a lock can have ended without an acknowledgement.
-func (w *shares) lockEnd(g *shareGroup, d *delivery, from time.Duration) time.Duration {
+// lockEnd returns the earliest time at which a lock can have ended without an acknowledgement. next may be nil.
+func (w *shares) lockEnd(g *shareGroup, d, next *delivery, from time.Duration) time.Duration {
 	for _, a := range d.attempts {
 		if a.kind == ackRenew && a.confirmedAt != never {
 			from = max(from, a.sentAt)
 		}
 	}
-	end := min(from+w.shortest(g.lock), d.session.member.closedAfter(d.askedAt))
+	end := min(from+w.shortest(g.lock), d.closedAt(next))
 	if !g.byKey {
 		end = min(end, d.session.endedAt())
 	}
@@ -421,7 +421,7 @@ func (w *shares) endedAt(g *shareGroup, d *delivery, l *letter) time.Duration {
 	case d.count < g.limit: // the later responses were never written
 		return d.askedAt
 	case d.confirmed(ackRelease) == nil:
-		return min(w.lockEnd(g, d, d.askedAt), d.givenBackAt())
+		return min(w.lockEnd(g, d, nil, d.askedAt), d.givenBackAt())
 	}
 	if a == nil {
 		return never

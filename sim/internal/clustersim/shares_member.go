@@ -83,14 +83,20 @@ func (s *shareSession) endedAt() time.Duration {
 	return s.conn.endedAt
 }
 
-// closedAfter returns when the member first asked to close a session that may have had a lock from t on, or never.
-func (m *shareMember) closedAfter(t time.Duration) time.Duration {
-	if m.worker != nil { // it also closes the sessions that it no longer needs, and goes on
-		if i, _ := slices.BinarySearch(m.worker.closes, t); i < len(m.worker.closes) {
-			return m.worker.closes[i]
+// closedAt returns when d's member first asked to close a session on a broker that may have had d's lock, or
+// never. next is the following delivery, or nil. If one leader made both, no other broker had the lock in between.
+func (d *delivery) closedAt(next *delivery) time.Duration {
+	m, server := d.session.member, d.session.server()
+	if m.worker == nil {
+		return m.closedAt
+	}
+	oneLeader := next != nil && next.session.server() == server && next.leaderEpoch == d.leaderEpoch && d.prompt
+	for _, request := range m.worker.closes { // it also closes the sessions that it no longer needs, and goes on
+		if request.at >= d.askedAt && (request.server == server || !oneLeader) {
+			return request.at
 		}
 	}
-	return m.closedAt
+	return never
 }
 
 // A shareTask is an acquired offset, and what the member is going to do with it.

@@ -24,7 +24,13 @@ type shareWorker struct {
 	posted  []func()
 	view    worker.View
 	conns   [maxNodes + 1]*queueConn
-	closes  []time.Duration // when it asked to close a session
+	closes  []queueClose
+}
+
+// A queueClose is a request to close a session, which ends all the member's locks on that broker.
+type queueClose struct {
+	at     time.Duration
+	server *process
 }
 
 // A queueConn is a worker's connection.
@@ -261,12 +267,20 @@ func (k *shareWorker) watchFetch(s *queueSession) func(frame []byte) {
 }
 
 // add makes d the latest delivery of its offset. Acknowledgements travel beside the fetches and
-// name no delivery, so one that is in flight may count for either, and confirms neither.
+// name no delivery, so one that is in flight may count for either.
 func (s *queueSession) add(d *delivery) {
 	at := queuePosition{d.partition, d.offset}
 	s.latest[at] = d
 	for _, a := range s.acks {
-		if a.at == at {
+		sameRecord := a.delivery != nil && a.delivery.value == d.value
+		switch {
+		case a.at != at:
+		case sameRecord && a.kind == ackGiveBack && a.delivery.tried(ackGiveBack) == a.attempt && a.delivery.count == d.count && !d.reclaimed:
+			// Nothing else can have left its count to d, so it is spent.
+		case sameRecord && (a.kind == ackAccept || a.kind == ackReject): // had it counted for the earlier one, d would not exist
+			a.attempt, a.delivery = new(*a.attempt), d
+			d.attempts = append(d.attempts, a.attempt)
+		default: // it confirms neither
 			d.attempts, a.delivery = append(d.attempts, a.attempt), nil
 		}
 	}
@@ -276,7 +290,7 @@ func (s *queueSession) add(d *delivery) {
 func (k *shareWorker) watchAcks(s *queueSession, req *wire.QueueAckRequest) func(frame []byte) {
 	c := k.c
 	if req.Close {
-		k.closes = append(k.closes, c.Now.Mono)
+		k.closes = append(k.closes, queueClose{c.Now.Mono, s.server()})
 	}
 	for i, set := range req.Sets {
 		for _, ack := range set.Acks {
