@@ -422,3 +422,28 @@ func (r *groupRig) emitThroughFaults(seed uint64) {
 	}
 	r.equal("dead letters", len(r.deadLetters()), 0)
 }
+
+func TestFailoversUseUpNoDeliveries(t *testing.T) {
+	testenv.Medium(t)
+	withGroupRig(t, 1, 1, func(r *groupRig) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), 10*time.Minute)
+		defer cancel()
+		r.ctx = ctx
+		r.makeQueue()
+		r.produce(3, 3)
+		var seen numberLog
+		wait := r.work(queueOptions(1), seen.forward)
+		time.Sleep(5 * time.Second)
+		for range 6 {
+			r.Stop(1)
+			r.Restart()
+			time.Sleep(20 * time.Second)
+		}
+		r.Net.Cut(r.Addrs()[0]) // which ends the locks, and at the limit would make dead letters
+		time.Sleep(time.Minute)
+		r.createTopic("out", 1)
+		wait()
+		r.equal("dead letters", len(r.deadLetters()), 0)
+		r.wantOnce(r.emitted())
+	})
+}

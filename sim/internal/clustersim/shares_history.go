@@ -298,13 +298,15 @@ func (w *shares) checkRedelivery(g *shareGroup, d, next *delivery) string {
 	sameMember := next.session.member == d.session.member
 	// The member's session on a leader in between may have taken the lock, which a count at the limit cannot show.
 	viaOtherLeader := sameMember && next.count == g.limit && next.leaderEpoch > d.leaderEpoch+1
-	switch release := d.confirmed(ackRelease); {
+	release := d.confirmed(ackRelease)
+	resumed := sameMember && next.reclaimed && release == nil // a worker keeps its lock, and its count
+	switch {
 	case d.confirmed(ackAccept) != nil || d.confirmed(ackReject) != nil:
 		return "was delivered after it was finished"
 	case d.givenBackAt() <= next.sentAt:
 		w.c.Count("record given back and delivered again")
 		return ""
-	case next.count == d.count && (d.count != g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
+	case next.count == d.count && !resumed && (d.count != g.limit || !sameMember || next.session == d.session && !viaOtherLeader || release != nil):
 		return "has two holders with one delivery count"
 	case release != nil && next.sentAt < release.sentAt+pause:
 		return fmt.Sprintf("had its back-off from %v cut short", release.sentAt)

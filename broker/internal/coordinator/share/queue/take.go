@@ -17,7 +17,7 @@ type Taker struct {
 	Taken          int  // records
 	Reclaim        bool // it takes only inherited locks
 	// Resumes says that the member goes on with its work on inherited records, so their deliveries
-	// need not shrink. If they did, it might not get all of its locks back before they run out.
+	// neither count nor shrink. If they shrank, it might not get all of its locks back before they run out.
 	Resumes bool
 	// Refuses, if set, keeps a record from being taken.
 	Refuses func(Pick) bool
@@ -174,7 +174,7 @@ func (q *Queue) offer(t *Taker, r *record, p Pick, picks []Pick) []Pick {
 		return picks
 	}
 	p.before = r.deliveries
-	if !p.Inherited || !q.rules.exhausted(r) { // else the last delivery is repeated
+	if !p.Inherited || !t.Resumes && !q.rules.exhausted(r) { // else the delivery is repeated
 		r.deliveries = min(r.deliveries, math.MaxInt16-1) + 1
 	}
 	p.Deliveries = r.deliveries
