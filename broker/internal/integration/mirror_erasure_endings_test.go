@@ -3,6 +3,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -205,7 +206,14 @@ func TestErasureEndsBesideTrashedRetriesOrLettersWithLogins(t *testing.T) {
 				b.want("the copy has records", b.values(topic) != "", true)
 				a.set(topic, "trash.period", "3d")
 				a.drop(topic)
-				a.wantErasedOrNamed(a.eraseValue("Mallory"), b)
+				id := a.eraseValue("Mallory")
+				if wire.IsDeadLetterTopic(topic) { // the right to read the retries has followed from that topic
+					time.Sleep(time.Minute)
+					a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@")
+					b.want("the mirror's problem", strings.Contains(b.status("dr").Problem(), "DENIED"), true)
+					a.must(a.CreateACLs(a.ctx, wire.ACL{Principal: "dr", Type: wire.ResourceTopic, Name: wire.RetryTopic("pay", "orders"), Op: wire.OpRead}))
+				}
+				a.wantErasedOrNamed(id, b)
 			})
 		})
 	}

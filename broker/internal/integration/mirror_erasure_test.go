@@ -94,6 +94,64 @@ func TestErasureCompactsToAnyOffset(t *testing.T) {
 	})
 }
 
+func TestErasureWaitsForAReplicaJustShortOfItsCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 3)
+		id := wire.PartitionID{Topic: s.create("orders", 1, compactPolicy)}
+		s.must(s.write("orders", "Mallory"))
+		s.must(s.TransferLeader(s.ctx, id, 1))
+		s.Kill(3)
+		s.must(s.write("orders", "Mallory-new"))
+		erasure := s.eraseValue("Mallory")
+		s.Net.SetDelay(100 * time.Millisecond) // so that the replica learns of the erasure before it has the record
+		s.Restart()
+		time.Sleep(10 * time.Second)
+		s.Net.SetDelay(0)
+		s.confirms(erasure)
+		s.wantOnDisk("Mallory", false)
+	})
+}
+
+// Each new leader waits for its predecessor's uploads, but only for those that can have the records.
+func TestErasureInTheStoreEndsThroughChangesOfTheLeader(t *testing.T) {
+	testenv.Medium(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 3)
+		id := wire.PartitionID{Topic: s.create("orders", 1)}
+		s.tier()
+		s.must(s.write("orders", "Mallory"+strings.Repeat(" other", 10)))
+		s.awaitUpload(1)
+		transfer := func() {
+			s.must(s.TransferLeader(s.ctx, id, s.Broker(1).Image().Partition(id).Leader%3+1))
+		}
+		transfer()
+		erasure := s.eraseValue("Mallory")
+		s.wantReceipt(erasure, wire.ErasureUnconfirmed, "the object store")
+		for range 4 {
+			time.Sleep(20 * time.Second)
+			transfer()
+		}
+		s.want("the receipt", value(s.Operator().DescribeErasure(s.ctx, erasure))(s).State, wire.ErasureConfirmed)
+	})
+}
+
+// A failback tells the old source's erasures again, and one of a topic that is no longer mirrored by the names of its copies.
+func TestErasureSearchesTheLettersThatItAlsoNames(t *testing.T) {
+	testenv.Medium(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 1)
+		s.create("orders", 1)
+		s.must(s.write("orders", "bad-Mallory"))
+		s.handle("pay", "orders", client.RetryOrdered, 20*time.Second, true)
+		_, times := s.read("orders")
+		h := erased.Header{ID: "20000101-000000-000000", Topics: []string{wire.DeadLetterTopic("pay"), "orders"}, Urgent: true, Phase: erased.Submitted}
+		part := erased.Part{Erasure: h.ID, Partition: wire.PartitionID{Topic: s.Broker(1).Image().Topic("orders").ID}, Topic: "orders"}
+		parts := erased.NewParts(part, wire.ErasedRecords{{AppendTime: wire.NotStored, Time: times[0]}})
+		s.must(s.submit(coord.Put{Ops: append(erased.AddOps(s.Broker(1).Image(), parts), h.Op())}))
+		s.wantReceipt(h.ID, wire.ErasureConfirmed, "1 dead letters discarded")
+	})
+}
+
 // mirroredPerson gives b a mirror of three records, of which the second is to be erased.
 func mirroredPerson(a, b *site) {
 	a.must(a.write("orders", "one Mallory two"))

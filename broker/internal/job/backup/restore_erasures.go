@@ -30,7 +30,7 @@ type planErasures struct {
 	all                   []knownErasure
 	parts                 map[wire.PartitionID][]erased.Part // by the partition's id in the backup
 	origins, sweptOrigins copyOrigins                        // the latter only of finished erasures
-	// strictLetters has the dead-letter topics of strict queues. Only a discard lets the key of such a letter go on.
+	// strictLetters has the dead-letter topics of strict queues. Unless a part names such a letter, it is left to a discard, which lets its key go on.
 	strictLetters map[string]bool
 }
 

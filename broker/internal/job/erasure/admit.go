@@ -66,7 +66,9 @@ func (s *Service) Copies(image *coord.Image, topics []string) (all []*coord.Topi
 		if t.Trashed() { // the index knows only the topics that clients see
 			origins = slices.Concat(origins, ownership.LineageOf([]string{t.Name}).Origins(t.Name), []string{t.Config.DelayTarget})
 		}
-		if !t.Internal() && !slices.Contains(topics, t.Name) && slices.ContainsFunc(origins, named) {
+		// A mirror that lacks a topic knows the erasure by the names of its copies, and a failback brings those names back.
+		mayHaveCopies := !slices.Contains(topics, t.Name) || wire.IsRetryTopic(t.Name) || wire.IsDeadLetterTopic(t.Name)
+		if !t.Internal() && mayHaveCopies && slices.ContainsFunc(origins, named) {
 			all = append(all, t)
 		}
 	}

@@ -132,7 +132,7 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 		return fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
 	}
 	// After a restore or a loss, another batch may reach across the target. Compaction would stop before that batch.
-	if last, err := v.Log.Find(target-1, v.End, 1); err == nil {
+	if last, err := v.Log.Find(target-1, v.End, 1); err == nil && last.Len > 0 {
 		if last.Done(); last.First < target {
 			target = max(target, last.Next)
 		}

@@ -57,6 +57,7 @@ func (s *Service) DueSweeps() (due []erased.Header) {
 		return nil
 	}
 	image := s.Node.Image()
+	allPresent := len(absentBrokers(image)) == 0
 	for _, id := range s.unswept.all() {
 		h, found := erased.Find(image, id)
 		if h.Phase == erased.Searching && time.Duration(s.Node.Now().Wall-h.Created)*time.Millisecond > abandonedAfter {
@@ -65,7 +66,8 @@ func (s *Service) DueSweeps() (due []erased.Header) {
 		ready := found && h.Phase > erased.Searching && h.Phase < erased.Swept
 		for p := range erased.Open(image, id) {
 			x := erased.ProgressOf(image, p)
-			if ready = ready && h.Phase == erased.Submitted && (x.State == nil || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned); !ready {
+			leaderCleaned := x.State == nil || x.Of(erased.Replica(x.State, x.State.Leader)).Stage >= erased.Cleaned
+			if ready = ready && (h.Phase == erased.Submitted && leaderCleaned || h.Phase == erased.Sweeping && x.Unreadable() && allPresent); !ready {
 				break
 			}
 		}

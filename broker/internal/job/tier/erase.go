@@ -93,7 +93,13 @@ func (a *archiver) continueErasure(e *erasurePass, ptr pointer, now mem.Now) (ed
 	case e.stage == rewritingObjects && (len(e.rest) > 0 || ptr.holdsRecordsBelow(min(e.purgeTo, ptr.start))):
 		return a.eraseFromObject(e, ptr)
 	case e.stage == rewritingObjects:
-		if a.epoch > 0 && now.Mono < a.began+lateWrites { // the last leader's upload may still arrive
+		cleanedAt, cleaned := a.erasures.cleanedSince(e.parts)
+		if !cleaned {
+			e.next, cleanedAt = now.Mono+evictEvery, now.Mono
+			a.confirm(e.parts, nil, func(erased.Stage) erased.Confirmation { return erased.Confirmation{Stage: erased.Cleaned} })
+		}
+		// An earlier leader's upload may still arrive. It lacks the records if that leader began with a tree that did.
+		if a.epoch > 0 && now.Mono < min(a.began, cleanedAt)+lateWrites {
 			break
 		}
 		a.sweeping.due, a.sweeping.full, e.stage = true, true, deletingObjects
@@ -105,7 +111,7 @@ func (a *archiver) continueErasure(e *erasurePass, ptr pointer, now mem.Now) (ed
 		return nil, a.eraseVersions(e, ptr)
 	default:
 		e.next = now.Mono + time.Second // the metadata shows whether it has to be repeated
-		a.confirm(e.parts, e.notes, erased.Confirmation{Stage: erased.Checked})
+		a.confirm(e.parts, e.notes, func(erased.Stage) erased.Confirmation { return erased.Confirmation{Stage: erased.Checked} })
 	}
 	return nil, nil
 }
@@ -209,18 +215,21 @@ func (e *erasurePass) note(subject, detail string, selected func(erased.Part) bo
 }
 
 func (a *archiver) reportErasureTrouble(err error) {
-	a.confirm(awaitingStore(a.Image(), a.erasures.of(a.id)), nil, erased.Confirmation{Stage: erased.Cleaned, Trouble: err.Error()})
+	a.confirm(awaitingStore(a.Image(), a.erasures.of(a.id)), nil, func(reached erased.Stage) erased.Confirmation {
+		return erased.Confirmation{Stage: reached, Trouble: err.Error()}
+	})
 }
 
-// confirm submits as much as one command holds, the notes first.
-func (a *archiver) confirm(parts []erased.Part, notes []coord.Op, c erased.Confirmation) {
+// confirm submits as much as one command holds, the notes first. next gets the stage that is stored for a part.
+func (a *archiver) confirm(parts []erased.Part, notes []coord.Op, next func(erased.Stage) erased.Confirmation) {
 	image := a.Image()
 	ops := slices.DeleteFunc(slices.Clone(notes), func(op coord.Op) bool {
 		_, stored := image.Get(op.Table, op.Key)
 		return stored
 	})
 	for _, p := range parts {
-		ops = append(ops, erased.ProgressOf(image, p).ConfirmOps(erased.Store, c)...)
+		x := erased.ProgressOf(image, p)
+		ops = append(ops, x.ConfirmOps(erased.Store, next(x.Of(erased.Store).Stage))...)
 	}
 	if len(ops) > 0 {
 		a.Submit(coord.Put{Ops: erased.Fitting(ops), Fence: a.id, FenceEpoch: a.epoch}, func(coord.Result, error) {})

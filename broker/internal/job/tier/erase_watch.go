@@ -23,12 +23,13 @@ type erasureWatch struct {
 	tier *Tier
 	task *work.Task
 
-	mu    sync.Mutex
-	parts map[wire.PartitionID]map[string]erased.Part // by key; a finished one stays until its last eviction
+	mu      sync.Mutex
+	parts   map[wire.PartitionID]map[string]erased.Part // by key; a finished one stays until its last eviction
+	cleaned map[string]time.Duration                    // by the key of an open part: since when this broker has seen the store at erased.Cleaned
 }
 
 func (w *erasureWatch) start(t *Tier) {
-	w.tier, w.parts = t, map[wire.PartitionID]map[string]erased.Part{}
+	w.tier, w.parts, w.cleaned = t, map[wire.PartitionID]map[string]erased.Part{}, map[string]time.Duration{}
 	w.task = t.Work.NewQueue("the eviction of erased records", 1, 1).NewTask(w.run)
 }
 
@@ -65,6 +66,20 @@ func (w *erasureWatch) of(id wire.PartitionID) (parts []erased.Part) {
 	return parts
 }
 
+// cleanedSince returns from when on the tree has lacked the records of all of some parts, at the latest. It outlasts changes of the leader.
+func (w *erasureWatch) cleanedSince(parts []erased.Part) (since time.Duration, ok bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range parts {
+		at, found := w.cleaned[p.Key()]
+		if !found {
+			return 0, false
+		}
+		since = max(since, at)
+	}
+	return since, true
+}
+
 func (w *erasureWatch) run() {
 	w.mu.Lock()
 	ids := slices.SortedFunc(maps.Keys(w.parts), comparePartitions)
@@ -80,6 +95,7 @@ func (w *erasureWatch) run() {
 func (w *erasureWatch) visit(id wire.PartitionID) {
 	t, parts := w.tier, w.of(id)
 	image := t.Image()
+	w.noteCleaned(image, parts)
 	if topic := image.TopicByID(id.Topic); topic == nil || topic.Config.Tiered && !topic.Config.Held() {
 		t.wake(id)
 		e := newErasurePass(parts, pointer{})
@@ -97,6 +113,20 @@ func (w *erasureWatch) visit(id wire.PartitionID) {
 	}
 	if len(w.parts[id]) == 0 {
 		delete(w.parts, id)
+	}
+}
+
+func (w *erasureWatch) noteCleaned(image *coord.Image, parts []erased.Part) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range parts {
+		key := p.Key()
+		_, open := image.Get(erased.OpenTable, key)
+		if _, known := w.cleaned[key]; !open || !erased.ProgressOf(image, p).Unreadable() {
+			delete(w.cleaned, key)
+		} else if !known {
+			w.cleaned[key] = w.tier.Now().Mono
+		}
 	}
 }
 

@@ -22,7 +22,8 @@ const (
 // A Party holds records of a partition.
 type Party string
 
-// Store is the party of a tiered topic's objects. It confirms only Checked, once every replica has.
+// Store is the party of a tiered topic's objects. It begins once every replica has checked. Cleaned says that
+// no reader gets the records from it, and Checked that the objects which had them are deleted.
 const Store Party = "store"
 
 // Replica returns the party of a node's replica. One in another directory is another party.
@@ -96,6 +97,11 @@ func (x Progress) Next(node wire.NodeID) (Stage, bool) {
 // AwaitsStore reports whether it is the object store's turn: no replica can upload the records again.
 func (x Progress) AwaitsStore() bool {
 	return x.State != nil && x.Topic.Config.Tiered && !x.Held() && x.Replicas() == Checked && x.Of(Store).Stage < Checked
+}
+
+// Unreadable reports whether at most objects that are no longer in use have the part's records.
+func (x Progress) Unreadable() bool {
+	return x.State != nil && x.Topic.Config.Tiered && x.Replicas() == Checked && x.Of(Store).Stage >= Cleaned
 }
 
 // Complete reports whether every party has checked the part.

@@ -28,7 +28,7 @@ type Phase uint8
 const (
 	Searching Phase = iota // the client is still naming records
 	Submitted              // the copies are searched for once the leaders have removed the records
-	Sweeping               // they are searched for again when all parts are finished
+	Sweeping               // they are searched for again when no reader can get the records
 	Purging                // such a search has found none; parts remove those that had been trimmed or delivered
 	Swept                  // these are finished too
 )
