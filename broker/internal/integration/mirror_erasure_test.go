@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -94,21 +95,29 @@ func TestErasureCompactsToAnyOffset(t *testing.T) {
 	})
 }
 
+// A replica outside the ISR cannot tell that the log ends before the erasure's offset.
 func TestErasureWaitsForAReplicaJustShortOfItsCompaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 3)
+		var log strings.Builder
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		s := newSite(t, rpc.NewMemNet(), vfs.NewMemFS(1), "a", 3, func(_ *broker.Config, env *broker.Env) { env.Log = logger })
 		id := wire.PartitionID{Topic: s.create("orders", 1, compactPolicy)}
-		s.must(s.write("orders", "Mallory"))
+		s.must(s.write("orders", "one"))
 		s.must(s.TransferLeader(s.ctx, id, 1))
 		s.Kill(3)
-		s.must(s.write("orders", "Mallory-new"))
-		erasure := s.eraseValue("Mallory")
-		s.Net.SetDelay(100 * time.Millisecond) // so that the replica learns of the erasure before it has the record
+		time.Sleep(5 * time.Second)
+		h := erased.Header{ID: "20000101-000000-000000", Topics: []string{"orders"}, Urgent: true, Phase: erased.Submitted}
+		part := erased.Part{Erasure: h.ID, Partition: id, Topic: "orders", CompactTo: 2}
+		s.must(s.submit(coord.Put{Ops: append(erased.AddOps(s.Broker(1).Image(), []erased.Part{part}), h.Op())}))
+		s.Net.SetDelay(100 * time.Millisecond)
 		s.Restart()
-		time.Sleep(10 * time.Second)
+		time.Sleep(5 * time.Second)
 		s.Net.SetDelay(0)
-		s.confirms(erasure)
-		s.wantOnDisk("Mallory", false)
+		s.confirms(h.ID)
+		for node := range 3 {
+			s.Stop(node + 1)
+		}
+		s.want("a panic in the log", strings.Contains(log.String(), "panic"), false)
 	})
 }
 
