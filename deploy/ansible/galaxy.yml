@@ -1,7 +1,7 @@
 ---
 namespace: teralog
 name: cluster
-version: 0.7.0
+version: 0.8.0
 readme: README.md
 description: Installs and operates a secure Teralog cluster
 authors: [The Teralog project]

@@ -9,7 +9,7 @@ import (
 
 // Version returns the number of this release. deploy/release.sh reads it from the next line, and a test
 // compares it with the chart, the Ansible collection and the changelog.
-func Version() string { return "0.7.0" }
+func Version() string { return "0.8.0" }
 
 // Revision returns the commit of the main program, or "".
 func Revision() string { return setting("vcs.revision") }
