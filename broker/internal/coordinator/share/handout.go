@@ -34,7 +34,7 @@ func (dp *dispatcher) handOut() {
 // take fills a fetch from the session's partitions, each of which is first in turn.
 func (dp *dispatcher) take(r *request, records int) {
 	s := r.session
-	t := queue.Taker{Holder: s.holder, Records: records, Bytes: r.MaxBytes, Resumes: r.Reclaim}
+	t := queue.Taker{Holder: s.holder, Records: records, Bytes: r.MaxBytes, Resumes: r.Concurrent}
 	r.tried = true
 	for n := 0; n < len(s.entries) && t.Records > 0; n++ {
 		e := s.entries[(s.first+n)%len(s.entries)]

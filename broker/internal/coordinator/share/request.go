@@ -31,7 +31,7 @@ type Request struct {
 
 	MaxRecords, MaxBytes int // 0 records: it does not fetch
 	MaxWait              time.Duration
-	Concurrent           bool // the member acknowledges while its fetch waits, and fetches while its acknowledgement does
+	Concurrent           bool // the member acknowledges while its fetch waits, and fetches while its acknowledgement does; see also queue.Taker.Resumes
 	Reclaim              bool // it takes only the locks of the member's earlier sessions
 	Java                 bool // the member is Kafka's Java client; see session.resendOnReturn
 }

@@ -45,7 +45,7 @@ func (s *Source) ServeErasures(who *admission.Caller, req *wire.MirrorErasuresRe
 			}
 			f := follower{followerIndex: s.followersIn(image), name: req.Mirror, who: who, created: req.Created, record: req.Record, role: min(req.Role, wire.FollowerTooOld)}
 			f.copied, f.topics = map[wire.TopicID]bool{}, map[wire.TopicID]string{}
-			for _, id := range req.Topics {
+			for _, id := range append(f.forgotten(), req.Topics...) {
 				t := image.TopicByID(id)
 				switch f.copied[id] = true; {
 				case readable(id), t != nil && t.Trashed() && f.isRegistered(id): // the right to read dead letters ends in the trash
@@ -97,6 +97,19 @@ func (f follower) isRegistered(id wire.TopicID) bool {
 	return found
 }
 
+// forgotten returns the registered topics of a mirror that is being deleted. It drops its links before it ends, but keeps the copies.
+func (f follower) forgotten() (ids []wire.TopicID) {
+	if f.role != wire.FollowerDeleted {
+		return nil
+	}
+	for item := range f.image.Items(meta.FollowersTable, "") {
+		if known := meta.ReadFollower(item); known.Mirror == f.name && known.Created == f.created {
+			ids = append(ids, known.Topic)
+		}
+	}
+	return ids
+}
+
 // register returns the operations that store the follower's topics and role. They begin with those of reviseReports.
 func (f follower) register() ([]coord.Op, error) {
 	var ops []coord.Op
@@ -109,7 +122,7 @@ func (f follower) register() ([]coord.Op, error) {
 		switch {
 		case same && !own: // or any reader could confirm in its name
 			return nil, wire.Errorf(wire.CodeDenied, "another user has registered mirror %s; run `teralog mirror delete %[1]s` in its source first", f.name)
-		case same && (known.Role != f.role || known.Created != f.created) && f.record < known.Record:
+		case same && known.Role != f.role && f.record < known.Record:
 			return nil, host.Invalid("a later request of mirror %s has changed its role", f.name)
 		case same && f.topics[id] != "":
 			versions[id] = item.Version

@@ -71,7 +71,7 @@ func (f *erasureFollower) sync(co *task.Coro) error {
 	if err := f.update(co); err != nil {
 		return err
 	}
-	if f.version != 0 && (f.role > wire.FollowerFailback || len(f.links) == 0) {
+	if f.version != 0 && (f.role > wire.FollowerFailback || len(f.links) == 0) || len(f.links) == 0 && f.Stage() == meta.Paused {
 		return nil
 	}
 	err := f.exchange(co)
