@@ -201,3 +201,18 @@ func TestErasureEndsBesideTheCopyOfDeletedRetriesOrLetters(t *testing.T) {
 		}
 	}
 }
+
+func TestDelayedRecordsGoWithTheCopyThatAReceiptNames(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		value(a.schedule("Mallory-later", 24*time.Hour))(a)
+		id, _ := eraseUnmirrored(a, b, "orders", a.spec("dr"))
+		a.drop("orders")
+		b.Restart()
+		a.wantReceipt(id, wire.ErasureRemains, "copy of orders", "delayed records")
+		b.wantOnDisk("Mallory", true)
+		b.drop("orders")
+		time.Sleep(10 * time.Minute) // the default of purge-within
+		b.wantOnDisk("Mallory", false)
+	})
+}

@@ -145,7 +145,11 @@ func (a *admin) searchSite(site *cluster, e *adminErasure, named []string) {
 				place, _, isQuarantine := strings.Cut(subject, " on node ")
 				return isQuarantine && strings.Contains(name, place) || strings.Contains(subject, "quarantine/") && strings.HasPrefix(name, tierDir+"/quarantine/")
 			})
+			inCut := strings.Contains(name, "/internal/@delays/") || strings.Contains(name, "/internal/@mirrors/")
 			for _, r := range erased {
+				if inCut && r.due != 0 && slices.Contains(named, "copy of "+e.topic) { // that statement names the copy's delayed records
+					continue
+				}
 				if !isNamed && bytes.Contains(content, r.value()) {
 					a.Violate("%v goes with erasure %s of record %d, but %s on disk %d%s has it", r, e.id, r.original, name, i+1, a.where(site))
 				}

@@ -126,7 +126,8 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	return parts, nil
 }
 
-const orphanDetail = "it is in the trash, or the source has deleted the topic, so it may have records that were not found; delete it for good"
+const orphanDetail = "it is in the trash, or the source has deleted the topic, so it may have records that were not found, " +
+	"and keeps the delayed records of its last cut; delete it for good"
 
 func namesOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
 
