@@ -238,6 +238,10 @@ func (a *admin) tryCommand() bool {
 	if a.standby != nil && r.IntN(3) == 0 {
 		site = a.standby
 	}
+	trashed := slices.IndexFunc(topicKinds, func(k topicKind) bool { return inTrash(site.image, k.name) })
+	if cmd.name == "purge" && trashed >= 0 { // a drawn topic is hardly ever there
+		kind = topicKinds[trashed]
+	}
 	if a.plan.erasing && r.IntN(2+6*len(a.erasures)) == 0 { // where there are copies
 		cmd, site, kind = eraseCommand, a.active, kindOf([]string{queueTopic, queueTopic, targetTopic, kind.name}[r.IntN(4)])
 	}

@@ -110,11 +110,15 @@ func (a *admin) erasuresIn(b *adminBackup) (all []*adminErasure) {
 // helpErasure ends what an erasure rightly waits for: holds, a blocked delay topic, and a mirror that has stopped.
 func (a *admin) helpErasure() {
 	for _, site := range a.sites() {
-		for _, k := range topicKinds {
-			if t := site.image.AnyTopic(k.name); t != nil && t.Config.Held() {
-				a.undelete(site, k.name)
-				a.alter(site, k.name, "hold=off")
+		var held []string // also of restored copies, which have their originals' holds
+		for t := range site.image.AllTopics() {
+			if t.Config.Held() {
+				held = append(held, t.Name)
 			}
+		}
+		for _, name := range slices.Sorted(slices.Values(held)) {
+			a.undelete(site, name)
+			a.alter(site, name, "hold=off")
 		}
 	}
 	a.openRoute()
