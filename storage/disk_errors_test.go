@@ -715,6 +715,50 @@ func TestDiskErrorsInTrim(t *testing.T) {
 	})
 }
 
+func TestDiskErrorsInErasure(t *testing.T) {
+	var records wire.ErasedRecords
+	choose := func(offset wire.Offset) func(*diskRig) {
+		return func(r *diskRig) {
+			b, err := r.log.View().Scan(offset, offset+1).Next()
+			r.must(err)
+			r.must(b.Records(new(wire.Decoder), func(record *wire.Record) error {
+				records = wire.ErasedRecords{b.Position(record)}
+				return nil
+			}))
+		}
+	}
+	failEachCall(t, diskCase{
+		name:    "search",
+		prepare: choose(5),
+		run: func(r *diskRig) error {
+			_, found, err := r.log.View().FindErased(records, 1<<20)
+			if err == nil && !found {
+				return errors.New("the record was not found")
+			}
+			return err
+		},
+		optional: readOptional,
+	}, diskCase{
+		name:     "sealing",
+		prepare:  choose(11),
+		run:      func(r *diskRig) error { return errorOf(r.log.PlanErasure(records)) },
+		unsynced: `.`, // until the next recovery point
+	}, diskCase{
+		name:    "rewrite",
+		prepare: choose(5),
+		run: func(r *diskRig) error {
+			p, err := r.log.PlanErasure(records)
+			r.must(err)
+			defer p.Close()
+			if _, err := p.Step(1 << 20); err != nil {
+				return err
+			}
+			return p.Apply()
+		},
+		optional: readOptional,
+	})
+}
+
 func TestDiskErrorsInCompaction(t *testing.T) {
 	failEachCall(t, diskCase{
 		name: "merging segments",

@@ -166,6 +166,13 @@ func TestCheckpointSyncsItsFolderOnce(t *testing.T) {
 			if p := mustPoint(t, l); syncs != 1 || (p.Snapshot > 0) != (producer != 0) {
 				t.Errorf("new epoch %t, producer %d: %d fsyncs of the folder, snapshot at %d", newEpoch, producer, syncs, p.Snapshot)
 			}
+			for range 2 { // which have no new file
+				mustAppend(t, l, 1, maker{}.batch(t))
+				syncs = 0
+				if mustPoint(t, l); syncs != 0 {
+					t.Errorf("new epoch %t, producer %d: a later checkpoint has synced the folder", newEpoch, producer)
+				}
+			}
 		}
 	}
 }
