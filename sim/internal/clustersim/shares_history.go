@@ -20,7 +20,8 @@ const (
 
 // A delivery is a record in a response that a broker has written. Each acquisition is stored
 // first, so the counts put the deliveries of a record in order, whichever brokers made them. Only the
-// last may be repeated, to a later session of its member. One that a worker gives back leaves its count to the next.
+// last may be repeated, to a later session of its member, and one whose lock a worker resumes. One that a worker
+// gives back leaves its count to the next.
 type delivery struct {
 	value           string
 	partition       int32

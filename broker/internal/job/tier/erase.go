@@ -98,7 +98,7 @@ func (a *archiver) continueErasure(e *erasurePass, ptr pointer, now mem.Now) (ed
 			e.next, cleanedAt = now.Mono+evictEvery, now.Mono
 			a.confirm(e.parts, nil, func(erased.Stage) erased.Confirmation { return erased.Confirmation{Stage: erased.Cleaned} })
 		}
-		// An earlier leader's upload may still arrive. It lacks the records if that leader began with a tree that did.
+		// An earlier leader's upload may still arrive. Only one that began before the tree was clean can have the records.
 		if a.epoch > 0 && now.Mono < min(a.began, cleanedAt)+lateWrites {
 			break
 		}
