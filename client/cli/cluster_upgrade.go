@@ -37,7 +37,7 @@ lists what will change for this cluster. At a terminal, it then asks.
 			}
 			changes := []string{} // not null in JSON
 			if d.Level < feature.SafeTopicDefaults && d.MaxLevel >= feature.SafeTopicDefaults {
-				changes = append(changes, slices.Concat(level7Topics(ctx, c), level7Groups(ctx, c), level7Listeners(ctx, c))...)
+				changes = append(changes, slices.Concat(level7Topics(ctx, c, d.TopicDefaults), level7Groups(ctx, c), level7Listeners(ctx, c))...)
 			}
 			result["changes"] = changes
 			for _, text := range changes {
@@ -67,7 +67,7 @@ lists what will change for this cluster. At a terminal, it then asks.
 
 // level7Topics says what the defaults of feature level 7 change for the cluster's topics, one line for each kind.
 // What it cannot look up does not prevent an upgrade, which needs other rights.
-func level7Topics(ctx context.Context, c *client.Client) (changes []string) {
+func level7Topics(ctx context.Context, c *client.Client, defaults []wire.Setting) (changes []string) {
 	topics, err := c.DescribeTopics(ctx)
 	if err != nil {
 		changes = append(changes, "The topics cannot be listed: "+err.Error())
@@ -75,7 +75,7 @@ func level7Topics(ctx context.Context, c *client.Client) (changes []string) {
 	for _, change := range level7TopicChanges {
 		var names []string
 		for _, t := range topics {
-			if change.applies(topicSettings{t}) {
+			if change.applies(topicSettings{t, defaults}) {
 				names = append(names, t.Name)
 			}
 		}
@@ -130,7 +130,10 @@ func someNames(names []string, limit int) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }
 
-type topicSettings struct{ wire.TopicDescription }
+type topicSettings struct {
+	wire.TopicDescription
+	defaults []wire.Setting // that a user has set for the cluster
+}
 
 func (t topicSettings) unset(key string) bool { return slices.Contains(t.Unset, key) }
 
@@ -166,7 +169,9 @@ var level7TopicChanges = []struct {
 	{"Writes will wait for the disk (flush=sync)", fewNames,
 		func(t topicSettings) bool { return t.unset("flush") && t.value("flush") != "sync" }},
 	{"These topics keep flush=async, which an earlier promotion or restore may have set; unless you chose it, run `teralog topic alter TOPIC --unset flush`", manyNames,
-		func(t topicSettings) bool { return !t.unset("flush") && t.value("flush") == "async" }},
+		func(t topicSettings) bool {
+			return !t.unset("flush") && t.value("flush") == "async" && !slices.Contains(t.defaults, wire.Setting{Key: "flush", Value: "async"})
+		}},
 	{"Records that a group or queue has not read will be kept for up to seven more days", fewNames,
 		func(t topicSettings) bool { return t.deletes() && t.unset("retention.age") }},
 	{"Tombstones that a group or queue has not read will be kept for up to seven more days", fewNames,

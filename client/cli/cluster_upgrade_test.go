@@ -41,6 +41,10 @@ func TestUpgradeListsWhatChanges(t *testing.T) {
 			t.Errorf("got %q, want it to end in %q", line, want[i])
 		}
 	}
+	s.run("topic defaults -c flush=async", "") // after which --unset would change nothing
+	if _, notes, _ := s.try("cluster upgrade --dry-run", strings.NewReader("")); strings.Contains(notes, "flush") {
+		t.Errorf("with a default of the user's:\n%s", notes)
+	}
 	s.prints("cluster upgrade", "", "raised the feature level from 6 to 7\n") // a script is not asked
 }
 
