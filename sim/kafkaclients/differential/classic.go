@@ -35,6 +35,7 @@ func (s *side) begin(m *member, req kmsg.Request) {
 	}
 	socket, response := m.conn.socket, make(chan kmsg.Response, 1)
 	c.waiting, c.response = req, response
+	socket.SetReadDeadline(time.Time{}) // that of a login would make a long wait look like a closed connection
 	go func() {
 		resp, _ := readResponse(socket, req)
 		response <- resp
