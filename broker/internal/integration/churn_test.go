@@ -47,7 +47,7 @@ var rings = map[string]struct {
 }
 
 // pooled matches the free buffers and the counters per core, which follow the peaks of the load.
-var pooled = regexp.MustCompile(`^\*?(bytebufferpool\.|mem\.(Buf|freeList|shard|latencyCounts))`)
+var pooled = regexp.MustCompile(`^\*?(bytebufferpool\.|mem\.(Buf|freeList|shard))`)
 
 // churn uses a new token, connections, topic, producers, transaction and group, and abandons them.
 func (r signOnRig) churn(ctx context.Context, n int) {
