@@ -132,7 +132,7 @@ func someNames(names []string, limit int) string {
 
 type topicSettings struct {
 	wire.TopicDescription
-	defaults []wire.Setting // that a user has set for the cluster
+	defaults []wire.Setting // those of the cluster's defaults that a user has set
 }
 
 func (t topicSettings) unset(key string) bool { return slices.Contains(t.Unset, key) }

@@ -19,9 +19,8 @@ const (
 )
 
 // A delivery is a record in a response that a broker has written. Each acquisition is stored
-// first, so the counts put the deliveries of a record in order, whichever brokers made them. Only the
-// last may be repeated, to a later session of its member, and one whose lock a worker resumes. One that a worker
-// gives back leaves its count to the next.
+// first, so the counts put the deliveries of a record in order, whichever brokers made them. A count repeats in
+// three cases: the last delivery goes to a later session of its member, a worker resumes its lock, or a worker has given the record back.
 type delivery struct {
 	value           string
 	partition       int32
