@@ -298,7 +298,8 @@ func TestErasureRemovesRetriesAndLetters(t *testing.T) {
 				r := newLogRig(t, 1)
 				r.ok(r.create())
 				finished := r.handleSecret(c.retry, c.takes)
-				time.Sleep(2 * time.Minute)
+				// The handler asks for erased records every 30 s. At that instant it may drop its retry before the brokers count it.
+				time.Sleep(2*time.Minute + 7*time.Second)
 				if e := r.erase(1 + c.copies); e.Records != 1 || e.Copies != c.copies {
 					t.Errorf("the receipt is %+v", e)
 				}
