@@ -3,13 +3,17 @@ package clustersim
 import (
 	"flag"
 	"fmt"
+	"io"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"text/tabwriter"
 	"time"
 
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -24,24 +28,29 @@ var (
 // With -v it prints in how many seeds each command has reached each kind of topic.
 func TestAdminSeeds(t *testing.T) {
 	testenv.Medium(t)
+	run, atOnce := runAdmin, runtime.GOMAXPROCS(0)
+	if *onlyErase {
+		run = runErasures
+	}
+	var trace io.Writer
+	if *adminTrace {
+		trace, atOnce = t.Output(), 1
+	}
+	var mu sync.Mutex
 	seen := map[string]int{}
-	for seed := *firstAdmin; seed < *firstAdmin+*adminSeeds; seed++ {
-		trace := t.Output()
-		if !*adminTrace {
-			trace = nil
-		}
-		run := runAdmin
-		if *onlyErase {
-			run = runErasures
-		}
+	_ = task.Limited(int(*adminSeeds), atOnce, func(i int) error { // a violation does not end the other seeds
+		seed := *firstAdmin + uint64(i)
 		r := run(seed, trace)
 		if r.Violation != "" {
 			t.Errorf("%v\nrun it again with -first-admin-seed %d -admin-trace", r.Err(), seed)
 		}
+		mu.Lock()
+		defer mu.Unlock()
 		for event := range r.Seen {
 			seen[event]++
 		}
-	}
+		return nil
+	})
 	table := tabwriter.NewWriter(t.Output(), 0, 0, 2, ' ', 0)
 	fmt.Fprint(table, "active site/standby")
 	for _, k := range topicKinds {
