@@ -59,14 +59,22 @@ func (t pulsarTopic) startInstance(ctx context.Context, handled func(string, eve
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	handle := func(m pulsar.Message) error {
-		if t.load.timeouts && event(m.Payload()).step() == created {
-			if _, err := p.Send(ctx, &pulsar.ProducerMessage{Key: m.Key(), Payload: []byte("timeout"), DeliverAfter: timeoutDelay}); err != nil {
-				return err
-			}
+	acknowledge := func(m pulsar.Message, err error) {
+		if err == nil {
+			err = consumer.Ack(m)
 		}
+		if err != nil && ctx.Err() == nil {
+			fail(err)
+		}
+	}
+	handle := func(m pulsar.Message) {
 		handled(m.Key(), m.Payload())
-		return consumer.Ack(m)
+		if !t.load.timeouts || event(m.Payload()).step() != created {
+			acknowledge(m, nil)
+			return
+		}
+		timeout := &pulsar.ProducerMessage{Key: m.Key(), Payload: []byte("timeout"), DeliverAfter: timeoutDelay}
+		p.SendAsync(ctx, timeout, func(_ pulsar.MessageID, _ *pulsar.ProducerMessage, err error) { acknowledge(m, err) })
 	}
 	var running sync.WaitGroup
 	queues := make([]chan pulsar.Message, t.load.workers)
@@ -74,11 +82,8 @@ func (t pulsarTopic) startInstance(ctx context.Context, handled func(string, eve
 		queues[i] = make(chan pulsar.Message, 100)
 		running.Go(func() {
 			for m := range queues[i] {
-				if ctx.Err() != nil {
-					continue
-				}
-				if err := handle(m); err != nil {
-					fail(err)
+				if ctx.Err() == nil {
+					handle(m)
 				}
 			}
 		})
