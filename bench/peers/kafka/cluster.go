@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -141,7 +142,15 @@ func (c *cluster) startKafka(ctx context.Context) error {
 
 func (c *cluster) spawn(program string, args ...string) error {
 	_, cores := c.cores()
-	cmd, err := start(append([]string{"taskset", "-c", cores, program}, args...))
+	command := []string{"taskset", "-c", cores}
+	if c.slowDisk > 0 {
+		// With -D the broker stays this process's child. strace stops a new thread at every call until
+		// the filter has matched one, so that includes a call with which Go's and glibc's threads begin.
+		const syncs = "fsync,fdatasync,syncfs,msync"
+		command = append(command, "strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", os.DevNull, "-e", "trace=sigaltstack,set_robust_list,"+syncs,
+			"-e", fmt.Sprintf("inject=%s:delay_exit=%d", syncs, c.slowDisk.Microseconds()))
+	}
+	cmd, err := start(slices.Concat(command, []string{program}, args))
 	if err == nil {
 		c.brokers = append(c.brokers, cmd)
 	}

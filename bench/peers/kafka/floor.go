@@ -26,7 +26,7 @@ func (o options) checkFloor() error {
 		return errors.New("the floor needs -replicas 3")
 	}
 	for _, l := range o.loads {
-		if l.scene != plain && l.scene != fsync {
+		if l.scene != plain {
 			return fmt.Errorf("the floor cannot serve the load %s: it has no transactions, groups, recovery or replica moves", l.name)
 		}
 	}
@@ -43,10 +43,9 @@ func (c *cluster) withFloor(ctx context.Context, spec kmsg.CreateTopicsRequestTo
 		*c = cluster{options: c.options, name: c.name}
 	}()
 	c.chooseAddresses()
-	durable := len(spec.Configs) > 0 // no load has another setting
 	c.startBroker = func(_ context.Context, i int) error {
 		return c.spawn(c.floorBinary(), "-node", fmt.Sprint(i), "-servers", strings.Join(c.seeds, ","), "-dir", c.dataDir(i),
-			"-partitions", fmt.Sprint(spec.NumPartitions), fmt.Sprint("-sync=", durable))
+			"-partitions", fmt.Sprint(spec.NumPartitions))
 	}
 	if err := c.growTo(ctx, c.replicas); err != nil {
 		return err

@@ -29,7 +29,9 @@ func TestCheckSystems(t *testing.T) {
 		}
 	}
 
-	f("teralog,floor", "quiet,steady,wide,fleet,fan-out,durable,quiet-durable", 3, "")
+	f("teralog,floor", "quiet,steady,wide,fleet,fan-out,keyed", 3, "")
+	f("teralog-async,Kafka-fsync", "keyed,exactly-once", 3, "")
+	f("kafka,kafka-fsync", "restart", 3, "Kafka-fsync cannot serve the load restart")
 	f("teralog,kafka", "", 1, "")
 	f("teralog,floor", "steady", 1, "-replicas 3")
 	f("teralog,floor", "steady,exactly-once", 3, "cannot serve the load exactly-once")
@@ -45,15 +47,12 @@ func TestFloor(t *testing.T) {
 	if err := c.installFloor(ctx); err != nil {
 		t.Fatal(err)
 	}
-	for _, scene := range []scene{plain, fsync} {
-		l := orderLoad{partitions: 5, scene: scene}
-		if err := c.withTopic(ctx, l.topic(), func(topic string) error { return roundTrip(ctx, c, topic, scene == fsync) }); err != nil {
-			t.Fatal(err)
-		}
+	if err := c.withTopic(ctx, system{}.topic(5), func(topic string) error { return roundTrip(ctx, c, topic) }); err != nil {
+		t.Fatal(err)
 	}
 }
 
-func roundTrip(ctx context.Context, c *cluster, topic string, durable bool) error {
+func roundTrip(ctx context.Context, c *cluster, topic string) error {
 	client, err := franz{c}.client(kgo.DefaultProduceTopic(topic), kgo.ConsumeTopics(topic), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.DisableClientMetrics())
 	if err != nil {
@@ -74,10 +73,7 @@ func roundTrip(ctx context.Context, c *cluster, topic string, durable bool) erro
 		return fmt.Errorf("%d records got %d distinct offsets", len(events), len(unread))
 	}
 	for _, r := range unread {
-		files := []string{fmt.Sprint(r.Partition)}
-		if durable {
-			files = append(files, "journal")
-		}
+		files := []string{fmt.Sprint(r.Partition), "journal"}
 		for i := range c.replicas * len(files) {
 			if name := filepath.Join(c.dataDir(i%c.replicas), files[i/c.replicas]); !startHas(name, r.Value) {
 				return fmt.Errorf("%s lacks the acknowledged record at offset %d", name, r.Offset)

@@ -1,6 +1,6 @@
-// Kafka measures Teralog beside Apache Kafka on one machine, with equal batches
-// and durability, and beside the floor, a minimal broker. It needs taskset, and
-// for Kafka Java 25 and Maven 3.10.
+// Kafka measures Teralog beside Apache Kafka on one machine, with equal batches,
+// and beside the floor, a minimal broker. It needs taskset, for Kafka Java 25 and
+// Maven 3.10, and for a slow disk strace.
 package main
 
 import (
@@ -27,12 +27,13 @@ type options struct {
 	rate, queue         int
 	java, json, failure bool
 	loads               []orderLoad // nil: bulk transfers
-	systems             []string
-	warmUp, seconds     int // on each new topic, both in seconds
+	systems             []system
+	slowDisk            time.Duration // added to each fsync
+	warmUp, seconds     int           // on each new topic, both in seconds
 }
 
 func main() {
-	o := options{systems: []string{kafkaName, teralogName}}
+	o := options{systems: defaultSystems}
 	flag.IntVar(&o.replicas, "replicas", 1, "brokers and replicas: 1 or 3")
 	flag.IntVar(&o.rounds, "rounds", 5, "alternating runs of each load")
 	flag.IntVar(&o.volumeMB, "volume", 1000, "MB of values in one run")
@@ -41,17 +42,18 @@ func main() {
 	flag.BoolVar(&o.java, "java", true, "also drive Kafka with its Java client")
 	flag.BoolVar(&o.failure, "failover", true, "with three replicas, end by killing a broker of each system")
 	flag.BoolVar(&o.json, "json", false, "print every sample as JSON instead of Markdown tables")
-	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,quiet,wide,fleet,fan-out,durable,quiet-durable,exactly-once,crowded,expansion,restart",
+	flag.Func("loads", "send JSON orders, not bulk data: all, or some of steady,lz4,zstd,quiet,wide,fleet,fan-out,keyed,exactly-once,crowded,expansion,restart",
 		func(names string) (err error) {
 			o.loads, err = parseLoads(names)
 			return err
 		})
-	flag.Func("systems", "with -loads: some of kafka,teralog,floor (default kafka,teralog)", func(names string) (err error) {
+	flag.Func("systems", "with -loads: some of kafka,kafka-fsync,teralog,teralog-async,floor (default kafka,teralog)", func(names string) (err error) {
 		o.systems, err = parseSystems(names)
 		return err
 	})
 	flag.IntVar(&o.warmUp, "warm-up", 15, "seconds of load on each new topic before a run at a fixed rate")
 	flag.IntVar(&o.seconds, "seconds", 5, "with -loads: length of a run")
+	flag.DurationVar(&o.slowDisk, "slow-disk", 0, "add this time to each fsync of a broker, such as 8ms")
 	flag.IntVar(&o.queue, "queue", 0, "drain backlogs of this many records with share groups, and send no other load")
 	flag.Parse()
 	if err := run(o); err != nil {
@@ -60,7 +62,7 @@ func main() {
 }
 
 func run(o options) (err error) {
-	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 ||
+	if flag.NArg() > 0 || o.replicas != 1 && o.replicas != 3 || min(o.rounds, o.volumeMB, o.rate) < 1 || o.batchKiB < 2 || o.batchKiB > 1000 || o.queue < 0 || o.slowDisk < 0 ||
 		min(o.warmUp, o.seconds) < minSeconds {
 		return errors.New("-replicas is 1 or 3, -batch is 2 to 1000, -warm-up and -seconds are at least 2, and other numbers are positive; see -help")
 	}
@@ -84,26 +86,29 @@ func run(o options) (err error) {
 		return err
 	}
 	var setups []setup
-	for _, name := range o.systems {
-		c := &cluster{options: o, name: name}
-		defer c.stop()
-		if err := c.start(ctx); err != nil {
-			return err
+	var c *cluster
+	for _, s := range o.systems {
+		if c == nil || c.name != s.product {
+			c = &cluster{options: o, name: s.product}
+			defer c.stop()
+			if err := c.start(ctx); err != nil {
+				return err
+			}
 		}
-		setups = append(setups, setup{c, "franz-go", franz{c}})
+		setups = append(setups, setup{c, s, "franz-go", franz{c}})
 	}
 	if err := o.pinClients(ctx); err != nil {
 		return err
 	}
 	if o.loads == nil && o.queue == 0 {
-		kafka, teralog := setups[0].cluster, setups[1].cluster
-		setups = append(setups, setup{teralog, "native", native{teralog}})
+		kafka, teralog := setups[0], setups[1]
+		setups = append(setups, setup{teralog.cluster, teralog.system, "native", native{teralog.cluster}})
 		if o.java {
-			client, err := startJava(ctx, kafka)
+			client, err := startJava(ctx, kafka.cluster)
 			if err != nil {
 				return err
 			}
-			setups = append(setups, setup{kafka, "Java", client})
+			setups = append(setups, setup{kafka.cluster, kafka.system, "Java", client})
 		}
 	}
 	// First-touch faults of a virtual machine would hide the brokers' own cost.

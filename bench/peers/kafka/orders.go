@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/teralog/teralog/bench/peers/measure"
 )
@@ -35,7 +34,6 @@ type scene uint8
 
 const (
 	plain      scene = iota
-	fsync            // before each acknowledgement
 	processing       // see process.go
 	crowd            // see withCrowd
 	restart          // see changes.go
@@ -50,8 +48,7 @@ var orderLoads = []orderLoad{
 	{"wide", 5000, 600, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), plain},
 	{"fleet", 2000, 48, 200, 1, 5 * time.Millisecond, kgo.Lz4Compression(), plain},
 	{"fan-out", 5000, 12, 1, 30, 20 * time.Millisecond, kgo.NoCompression(), plain},
-	{"durable", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), fsync},
-	{"quiet-durable", 200, 12, 1, 1, 0, kgo.NoCompression(), fsync},
+	{"keyed", 5000, 96, 1, 1, 5 * time.Millisecond, kgo.NoCompression(), plain},
 	{"exactly-once", 10_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), processing},
 	{"crowded", 20_000, 12, 1, 1, 20 * time.Millisecond, kgo.NoCompression(), crowd},
 	// These come last, since they leave a fourth broker and cold JVMs.
@@ -94,14 +91,6 @@ func orderEvents(n int) []kgo.Record {
 	return events
 }
 
-func (l orderLoad) topic() kmsg.CreateTopicsRequestTopic {
-	spec := kmsg.CreateTopicsRequestTopic{NumPartitions: l.partitions}
-	if l.scene == fsync {
-		spec.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: new("1")}}
-	}
-	return spec
-}
-
 func (l orderLoad) cpuFigure() string { return l.name + ", broker CPU µs/record" }
 
 // measureOrders warms Kafka up, and then alternates between the systems under each load.
@@ -118,8 +107,8 @@ func (r *report) measureOrders(ctx context.Context, o options, setups []setup) e
 		}
 	}
 	var err error
-	for _, s := range setups {
-		if s.name != floorName { // its brokers have ended
+	for i, s := range setups {
+		if s.name != floorName && (i == 0 || s.cluster != setups[i-1].cluster) { // the floor's brokers have ended
 			err = errors.Join(err, r.conclude(ctx, s))
 		}
 	}
@@ -177,7 +166,7 @@ func (r *report) compareWithFloor(setups []setup, l orderLoad) {
 
 // orders measures l on a new topic, after a warm-up that outlasts the topic's first checkpoints.
 func (r *report) orders(ctx context.Context, s setup, l orderLoad, warmUpSeconds, seconds int) error {
-	spec := l.topic()
+	spec := s.system.topic(l.partitions)
 	syscall.Sync()
 	defer s.awaitIdle()
 	run := func(input, output string) error {

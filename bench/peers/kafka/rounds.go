@@ -39,11 +39,12 @@ type driver interface {
 // A setup is a system with one of its clients.
 type setup struct {
 	*cluster
+	system system
 	client string
 	driver
 }
 
-func (s setup) String() string { return s.name + ", " + s.client }
+func (s setup) String() string { return s.system.String() + ", " + s.client }
 
 // measure runs every load on each setup in turn, so that changes of the machine
 // affect all alike. Without -loads, the first setup is Kafka's, and the second has the same client.

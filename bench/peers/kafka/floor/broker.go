@@ -34,7 +34,7 @@ type broker struct {
 func newBroker(c config) *broker {
 	return &broker{
 		config: c, epoll: must(syscall.EpollCreate1(0)), conns: map[int32]*conn{}, writes: map[uint64]*write{},
-		store: newStore(c.dir, c.partitions, c.sync), recent: newRing(), partitions: make([]partition, c.partitions),
+		store: newStore(c.dir, c.partitions), recent: newRing(), partitions: make([]partition, c.partitions),
 	}
 }
 
@@ -94,7 +94,7 @@ func (b *broker) endRound() {
 	for _, f := range b.followers {
 		f.flush()
 	}
-	b.store.sync()
+	b.store.journal.sync()
 	if b.advanced {
 		b.serveWaitingFetches()
 	}

@@ -20,7 +20,7 @@ const (
 // A store writes batches to a file for each partition. Nothing reads them back.
 type store struct {
 	files   []logFile // by partition
-	journal *journal  // nil unless writes are durable
+	journal *journal
 }
 
 type logFile struct {
@@ -28,7 +28,7 @@ type logFile struct {
 	size int64
 }
 
-func newStore(dir string, partitions int, durable bool) *store {
+func newStore(dir string, partitions int) *store {
 	check(os.MkdirAll(dir, 0o700))
 	s := &store{files: make([]logFile, partitions)}
 	for i := range s.files {
@@ -36,9 +36,7 @@ func newStore(dir string, partitions int, durable bool) *store {
 		// A file system that cannot preallocate is only slower.
 		syscall.Fallocate(s.files[i].fd, unix.FALLOC_FL_KEEP_SIZE, 0, int64(preallocatedBytes/partitions))
 	}
-	if durable {
-		s.journal = newJournal(dir)
-	}
+	s.journal = newJournal(dir)
 	return s
 }
 
@@ -51,18 +49,9 @@ func (s *store) append(partition int32, b batch) {
 	if !b.intact() {
 		log.Fatalf("a batch of partition %d has a wrong CRC", partition)
 	}
-	if s.journal != nil {
-		s.journal.add(b)
-	}
+	s.journal.add(b)
 	f := &s.files[partition]
 	f.size += int64(must(syscall.Pwrite(f.fd, b, f.size)))
-}
-
-// sync makes the batches since the last call durable, if the store has a journal.
-func (s *store) sync() {
-	if s.journal != nil {
-		s.journal.sync()
-	}
 }
 
 // A journal makes a round durable with one fdatasync. It overwrites whole pages of a
