@@ -38,6 +38,9 @@ names the last line it read and exits with status 130.
   teralog consume orders --until-end -o jsonl | teralog produce copy --input jsonl -q
 `
 
+// produceLinger fills the batches although lines are parsed more slowly than brokers respond. The end of the input does not wait for it.
+const produceLinger = 20 * time.Millisecond
+
 var acksByName = map[string]client.Acks{"0": client.AcksNone, "1": client.AcksLeader, "all": client.AcksAll, "-1": client.AcksAll}
 
 // Produce is the command `teralog produce`.
@@ -60,7 +63,7 @@ func Produce(ctx context.Context, args []string, in io.Reader, out, notes io.Wri
 		if err := oneOf("--acks", *acks, "0", "1", "all", "-1"); err != nil {
 			return err
 		}
-		o := client.ProducerOptions{DeliveryTimeout: *timeout, Acks: acksByName[*acks]}
+		o := client.ProducerOptions{Linger: produceLinger, DeliveryTimeout: *timeout, Acks: acksByName[*acks]}
 		if o.Codec, err = wire.ParseCodec(strings.ToLower(*codec)); err != nil {
 			return usageError("-z: %w", err)
 		}
