@@ -73,10 +73,15 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// serve relays one request at a time, which keeps a producer's batches in order.
+// maxCancellations bounds the cancellations that a connection relays at a time.
+const maxCancellations = 64
+
+// serve relays one request at a time, which keeps a producer's batches in order. Only cancellations of
+// single delayed records overlap, since an action sends thousands and each waits for a commit.
 func (d *Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
 	defer c.Close()
 	le, head := binary.LittleEndian, make([]byte, headerBytes)
+	cancellations := make(chan struct{}, maxCancellations)
 	for {
 		if _, err := io.ReadFull(c, head); err != nil {
 			return
@@ -85,11 +90,21 @@ func (d *Dialer) serve(ctx context.Context, c net.Conn, node wire.NodeID) {
 		if _, err := io.ReadFull(c, body); err != nil {
 			return
 		}
-		frame := d.respond(ctx, node, Request{d.as, wire.API(le.Uint16(head[4:])), wire.Version(le.Uint16(head[6:])), body})
-		copy(frame[4:8], head[8:12])
-		if _, err := c.Write(frame); err != nil {
-			return
+		req, correlation := Request{d.as, wire.API(le.Uint16(head[4:])), wire.Version(le.Uint16(head[6:])), body}, le.Uint32(head[8:])
+		relay := func() {
+			frame := d.respond(ctx, node, req)
+			le.PutUint32(frame[4:], correlation)
+			_, _ = c.Write(frame) // a pipe does not interleave writes, and the next read sees that it has closed
 		}
+		if req.API != wire.APICancelDelay {
+			relay()
+			continue
+		}
+		cancellations <- struct{}{}
+		go func() {
+			relay()
+			<-cancellations
+		}()
 	}
 }
 

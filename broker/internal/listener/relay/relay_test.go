@@ -3,12 +3,15 @@ package relay
 import (
 	"cmp"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/cluster/peernet"
 	"github.com/teralog/teralog/broker/internal/dataplane/admission"
 	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
 )
@@ -58,6 +61,41 @@ func TestDialer(t *testing.T) {
 		n.fail = wire.CodeTimeout
 		f(1, wire.CodeTimeout, 3) // the doubt reaches the client
 	})
+}
+
+// slowNode takes a second for each request.
+type slowNode struct {
+	fakeNode
+	mu sync.Mutex
+}
+
+func (n *slowNode) Call(to wire.NodeID, ch peernet.Channel, req, resp wire.Message, done func(error)) {
+	time.AfterFunc(time.Second, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.fakeNode.Call(to, ch, req, resp, done)
+	})
+}
+
+func TestOnlyCancellationsOverlap(t *testing.T) {
+	f := func(req wire.Message, count int, want time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			n := &slowNode{fakeNode: fakeNode{resp: req.API().NewResponse()}}
+			c, err := rpc.Dial(t.Context(), Relay{n, n}.Dialer(new(admission.Caller)), Addr(1), rpc.DialOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			start := time.Now()
+			err = task.Limited(count, count, func(int) error { return c.Do(t.Context(), req, req.API().NewResponse()) })
+			if took := time.Since(start); err != nil || took != want {
+				t.Errorf("%d of %v took %v, want %v: %v", count, req.API(), took, want, err)
+			}
+		})
+	}
+	f(&wire.CancelDelayRequest{}, maxCancellations, time.Second)
+	f(&wire.CancelDelayRequest{}, maxCancellations+1, 2*time.Second)
+	f(&wire.ProduceRequest{Acks: wire.AcksAll}, 3, 3*time.Second)
 }
 
 func TestChangesOfProduce(t *testing.T) {
