@@ -84,9 +84,10 @@ for name, value in {"bytes": b"\2\xfb\xff", "double": 0.1, "boolean": False, "st
 # Plain 64-bit keys that begin like the frame of a long: in a topic without a key subject, and in one with another.
 long_id = registry.register_schema("unrelated-key", Schema('"long"', "AVRO"))
 write("mixed-keys", string_key("framed"), unframed("x"))
+string_value = avro("string", {"type": "string"})  # a new serializer would register its schema for every record
 for topic in ["plain-keys", "mixed-keys"]:
     for number in [long_id, *range(64, 128)]:
-        write(topic, unframed(f"\0\0\0\0{number:c}\x7f\x01\x02"), avro("string", {"type": "string"})("decoded"))
+        write(topic, unframed(f"\0\0\0\0{number:c}\x7f\x01\x02"), string_value("decoded"))
     write(topic, lambda _: (key := (long_id << 24 | 0x809674).to_bytes(8, "big"), {"key": {"base64": b64encode(key).decode()}}), unframed("x"))
 
 # Events with the same fields, under a key that is a record.
