@@ -37,6 +37,20 @@ func TestFailoverCommand(t *testing.T) {
 	}
 }
 
+// The workload writes its requests for cuts itself, so only a run shows that a source still takes them.
+func TestTakeoverCommand(t *testing.T) {
+	testenv.Long(t)
+	if testing.Short() {
+		t.Skip("starts six broker processes")
+	}
+	var out bytes.Buffer
+	err := Run(t.Context(), []string{"takeover", "--pending", "100", "--rounds", "2", "--dir", t.TempDir(), "-ojson"}, StartChild, nil, &out, io.Discard)
+	var got struct{ Figures []scored.Score }
+	if err != nil || json.Unmarshal(out.Bytes(), &got) != nil || len(got.Figures) != 3 {
+		t.Fatalf("%v: %s", err, &out)
+	}
+}
+
 // A dev cluster restarts a killed broker, and keeps its records between runs.
 func TestDev(t *testing.T) {
 	testenv.Medium(t)

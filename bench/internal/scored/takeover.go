@@ -135,10 +135,11 @@ func (b *takeoverBench) cost(ctx context.Context, rounds int) (Score, error) {
 		return Score{}, err
 	}
 	defer conn.Close()
-	req, asked, taken := &wire.MirrorCutRequest{Body: fmt.Appendf(nil, `{"Topics":[%d],"Groups":["*"]}`, topics[0].ID)}, 0, 0
+	req, asked, taken := &wire.MirrorCutRequest{Body: fmt.Appendf(nil, `{"Topics":[%d],"Groups":["*"],"Incremental":true,"Holes":true,"Partial":true}`, topics[0].ID)}, 0, 0
+	var declined error
 	takeCut := func() error {
 		asked++
-		if conn.Do(ctx, req, new(wire.MirrorCutResponse)) == nil { // the source may decline
+		if declined = conn.Do(ctx, req, new(wire.MirrorCutResponse)); declined == nil { // a busy source may decline
 			taken++
 		}
 		return nil
@@ -154,7 +155,7 @@ func (b *takeoverBench) cost(ctx context.Context, rounds int) (Score, error) {
 		ratios = append(ratios, loadgen.Over(rates[1], rates[0]))
 	}
 	if taken == 0 {
-		return Score{}, errors.New("the source took no cut")
+		return Score{}, fmt.Errorf("the source took no cut: %w", declined)
 	}
 	s := loadgen.SpreadOf(ratios)
 	note := fmt.Sprintf("rounds from %.2f to %.2f; %d of %d cuts were taken", s.Min, s.Max, taken, asked)
