@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/coord"
-	"github.com/teralog/teralog/internal/base/task"
+	tasks "github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
@@ -38,7 +38,7 @@ func TestAdminSeeds(t *testing.T) {
 	}
 	var mu sync.Mutex
 	seen := map[string]int{}
-	_ = task.Limited(int(*adminSeeds), atOnce, func(i int) error { // a violation does not end the other seeds
+	_ = tasks.Limited(int(*adminSeeds), atOnce, func(i int) error { // a violation does not end the other seeds
 		seed := *firstAdmin + uint64(i)
 		r := run(seed, trace)
 		if r.Violation != "" {
