@@ -6,7 +6,7 @@ import (
 )
 
 func TestParseLoads(t *testing.T) {
-	for names, want := range map[string]int{"all": 13, "lz4, fan-out": 2, "lz4,none": 0, "": 0} {
+	for names, want := range map[string]int{"all": 12, "lz4, fan-out": 2, "lz4,none": 0, "": 0} {
 		if got, err := parseLoads(names); len(got) != want || (err != nil) != (want == 0) {
 			t.Errorf("%q: got %d loads and %v, want %d", names, len(got), err, want)
 		}
