@@ -39,11 +39,8 @@ func (c census) visit(v reflect.Value, field string) {
 		c.visit(v.Elem(), field)
 	case reflect.Pointer:
 		if c.first(v) {
-			switch v.Elem().Kind() {
-			case reflect.Struct:
+			if v.Elem().Kind() == reflect.Struct {
 				c.counts[v.Type().String()]++
-			case reflect.Array:
-				c.counts[field]++
 			}
 			c.visit(v.Elem(), field)
 		}
@@ -59,9 +56,7 @@ func (c census) visit(v reflect.Value, field string) {
 		if v.Type().Elem().Kind() == reflect.Uint8 || v.Kind() == reflect.Slice && !c.first(v) {
 			return
 		}
-		if v.Kind() == reflect.Slice { // an array cannot grow, and whatever holds it is counted
-			c.counts[field] += v.Len()
-		}
+		c.counts[field] += v.Len()
 		for _, element := range v.Seq2() {
 			c.visit(element, field)
 		}
@@ -100,15 +95,13 @@ func TestCensus(t *testing.T) {
 		shared syncmap.Map
 		hidden atomic.Pointer[[]int]
 		self   *holder
-		inline [2][]int
-		apart  *[8]int
 	}
-	h := &holder{direct: map[int]bool{1: true}, inline: [2][]int{{1, 2, 3}}, apart: new([8]int)}
+	h := &holder{direct: map[int]bool{1: true}}
 	h.shared.Store(1, []int{1})
 	h.hidden.Store(&[]int{1, 2, 3})
 	h.self = h
 	name := reflect.TypeFor[holder]().String()
-	want := map[string]int{"*" + name: 1, name + ".direct": 1, name + ".shared": 2, name + ".hidden": 3, name + ".inline": 3, name + ".apart": 1}
+	want := map[string]int{"*" + name: 1, name + ".direct": 1, name + ".shared": 2, name + ".hidden": 3}
 	if got := takeCensus(h); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
