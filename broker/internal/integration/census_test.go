@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/teralog/teralog/internal/base/syncmap"
+	"github.com/teralog/teralog/mem"
 )
 
 // A census counts the objects and the entries of maps and slices that can be reached from a value, by
@@ -81,7 +82,12 @@ func (c census) visitStruct(v reflect.Value, field string) {
 			c.visit(reflect.ValueOf(value), field)
 		}
 	case strings.HasPrefix(name, "atomic.Pointer["): // its first field is an empty array of the pointer type
-		c.visit(reflect.NewAt(v.Type().Field(0).Type.Elem().Elem(), v.FieldByName("v").UnsafePointer()), field)
+		target := reflect.NewAt(v.Type().Field(0).Type.Elem().Elem(), v.FieldByName("v").UnsafePointer())
+		// Chance decides when cores contend for a counter and split it, so every counter counts as split.
+		if target.IsNil() && strings.HasPrefix(field, "mem.shards[") {
+			target = reflect.New(target.Type().Elem())
+		}
+		c.visit(target, field)
 	case !outsideBroker.MatchString(name):
 		for i := range v.NumField() {
 			c.visit(v.Field(i), name+"."+v.Type().Field(i).Name)
@@ -104,5 +110,16 @@ func TestCensus(t *testing.T) {
 	want := map[string]int{"*" + name: 1, name + ".direct": 1, name + ".shared": 2, name + ".hidden": 3}
 	if got := takeCensus(h); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestCensusIgnoresContention(t *testing.T) {
+	var l mem.Latency
+	before := takeCensus(&l)
+	array := reflect.ValueOf(&l).Elem().FieldByName("shards").FieldByName("array")
+	shards := reflect.New(array.Type().Field(0).Type.Elem().Elem())
+	*(*unsafe.Pointer)(array.FieldByName("v").Addr().UnsafePointer()) = shards.UnsafePointer() // as contention does
+	if after := takeCensus(&l); !maps.Equal(after, before) {
+		t.Errorf("a split changed the census from %v to %v", before, after)
 	}
 }
