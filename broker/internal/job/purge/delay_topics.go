@@ -2,7 +2,6 @@ package purge
 
 import (
 	"cmp"
-	"iter"
 	"maps"
 	"slices"
 
@@ -17,8 +16,8 @@ type delayTopics struct {
 	ids  map[wire.TopicID]bool
 }
 
-// partitions yields those of image, in order.
-func (d *delayTopics) partitions(image *coord.Image) iter.Seq[wire.PartitionID] {
+// follow takes in the changes since the last image. Calling it often spreads the work, and lets go of old images.
+func (d *delayTopics) follow(image *coord.Image) {
 	if d.ids == nil {
 		d.ids = map[wire.TopicID]bool{}
 	}
@@ -30,12 +29,14 @@ func (d *delayTopics) partitions(image *coord.Image) iter.Seq[wire.PartitionID] 
 		}
 	}
 	d.seen = image
-	return func(yield func(wire.PartitionID) bool) {
-		for _, id := range slices.Sorted(maps.Keys(d.ids)) {
-			for n := range int32(len(image.TopicByID(id).States)) {
-				if !yield(wire.PartitionID{Topic: id, Partition: n}) {
-					return
-				}
+}
+
+// partitions yields those of the last image, in order.
+func (d *delayTopics) partitions(yield func(wire.PartitionID) bool) {
+	for _, id := range slices.Sorted(maps.Keys(d.ids)) {
+		for n := range int32(len(d.seen.TopicByID(id).States)) {
+			if !yield(wire.PartitionID{Topic: id, Partition: n}) {
+				return
 			}
 		}
 	}

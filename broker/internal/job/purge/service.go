@@ -89,6 +89,7 @@ func (s *Service) Close() {
 func (s *Service) tick() {
 	image, now := s.Image(), s.Now().Mono
 	s.mu.Lock()
+	s.delays.follow(image)
 	s.announceTrims(image)
 	ops := s.unsavedOps(image)
 	if now >= s.nextRound {
@@ -135,7 +136,7 @@ func (s *Service) beginRound(image *coord.Image, now time.Duration) (garbage []c
 			s.aim(id, min(markOf(item), p.View().Start), now)
 		}
 	}
-	for id := range s.delays.partitions(image) {
+	for id := range s.delays.partitions {
 		if p := s.Set.Replica(id); p != nil && s.Interval > 0 {
 			s.aim(id, p.View().Start, now)
 		}
