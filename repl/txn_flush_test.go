@@ -234,3 +234,21 @@ func TestLateFollowerDefersNoBatchOfAnEarlierEpoch(t *testing.T) {
 	c.run(3000)
 	c.wantFlushed("[3 3 4]")
 }
+
+// The commit of a batch that only repeats stored records relies on those, which no transaction has flushed.
+func TestRepeatsInATransactionFlushTheirOriginals(t *testing.T) {
+	for _, deferFlush := range []bool{false, true} {
+		c := newTxnCluster(t)
+		c.wantFlushed("[0 0 0]")
+		batch := txnBatch(t, testID, wire.FirstTxnProducer, 0)
+		c.nodes[3].stuck = true
+		written := c.submit(1, Write{Batch: batch, Acks: wire.AcksAll, DeferFlush: deferFlush,
+			Rules: storage.Rules{Txn: 1, Thinned: batch.AppendEmpty(nil, true)}})
+		c.run(0)
+		c.want("write beside a slow disk", written, "waiting")
+		c.nodes[3].stuck = false
+		c.run(0)
+		c.want("write", written, 1)
+		c.wantFlushed("[2 2 2]")
+	}
+}
