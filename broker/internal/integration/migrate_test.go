@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"bytes"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -216,13 +215,13 @@ func TestUpgradeOfDataOnAFullDisk(t *testing.T) {
 
 func TestUpgradeOfDataNamesCompressedTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		logger := slog.New(slog.NewTextHandler(&log, nil))
+		log := &countedLog{text: `compression.type" topic=due`} // a killed broker may still write its last lines
+		logger := slog.New(slog.NewTextHandler(log, nil))
 		r := loadSample(t, 5, 3, func(_ *broker.Config, e *broker.Env) { e.Log = logger })
 		r.Restart()
 		r.killAll()
-		if want := `compression.type" topic=due`; !strings.Contains(log.String(), want) {
-			t.Errorf("the log lacks %q", want)
+		if synctest.Wait(); log.lines.Load() == 0 {
+			t.Errorf("the log lacks %q", log.text)
 		}
 	})
 }
