@@ -33,7 +33,7 @@ func TestPlan(t *testing.T) {
 		t.Fatal(out.String())
 	}
 	r.Write(&out, "text")
-	for _, want := range []string{"2000 MB/s per broker", "Measured on", "predicted", "an estimated 26 cores", "Extrapolated to 23148148 records/s"} {
+	for _, want := range []string{"2000 MB/s per broker", "Measured on", "predicted", "an estimated 18 cores", "Extrapolated to 23148148 records/s"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("no %q in\n%s", want, &out)
 		}

@@ -43,8 +43,8 @@ type Costs struct {
 // The serial shares of BENCHMARKS.md, "Many cores". A short run on the user's host cannot
 // measure them, since it takes an execution trace and a profile.
 const (
-	SerialShareOfLog    = 0.038 // the busiest goroutine
-	SerialShareOfOrders = 0.043 // a journal's round
+	SerialShareOfLog    = 0.054 // the busiest goroutine
+	SerialShareOfOrders = 0.049 // a journal's round
 )
 
 // CPU returns the seconds that all brokers together spend on one record.
