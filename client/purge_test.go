@@ -203,19 +203,26 @@ func TestCancelledDelaysAndDiscardedLettersLeaveTheFiles(t *testing.T) {
 }
 
 func TestCancelledRecordLeavesItsDelayTopic(t *testing.T) {
-	for _, restart := range []bool{false, true} {
+	for _, c := range []struct{ unset, restart bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newLogRig(t, 3, purgeWithin(2*time.Minute))
 			r.ok(r.create())
+			time.Sleep(15 * time.Second) // past the first round
 			_, err := r.c.CreateTopic(t.Context(), client.TopicSpec{Name: "later", Partitions: 1, Settings: []wire.Setting{{Key: "delay.target", Value: "t"}}})
 			r.ok(err)
 			_, err = r.p.Produce(t.Context(), client.Record{Topic: "later", Key: []byte("k"), Value: []byte(secret), Headers: []wire.Header{{Key: []byte("delay"), Value: []byte("3d")}}})
 			r.ok(err)
-			time.Sleep(5 * time.Second) // until it is pending
+			time.Sleep(15 * time.Second) // until the record is pending, and trimmed
 			if n, err := r.c.CancelDelaysByKey(t.Context(), "t", []byte("k")); n != 1 || err != nil {
 				t.Fatalf("cancelled %d: %v", n, err)
 			}
-			for n := 1; n <= 3 && restart; n++ {
+			if c.unset {
+				r.ok(r.c.AlterTopic(t.Context(), "later", client.TopicChange{Unset: []string{"delay.target"}}))
+			}
+			if len(r.holders()) == 0 {
+				t.Fatal("the record was gone before the round")
+			}
+			for n := 1; n <= 3 && c.restart; n++ {
 				r.Stop(n)
 				r.Restart(n)
 			}

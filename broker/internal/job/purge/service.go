@@ -11,6 +11,7 @@ import (
 	"github.com/teralog/teralog/broker/internal/base/health"
 	"github.com/teralog/teralog/broker/internal/base/metrics"
 	"github.com/teralog/teralog/broker/internal/base/work"
+	"github.com/teralog/teralog/broker/internal/coordinator/delay"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/task"
 	"github.com/teralog/teralog/mem"
@@ -45,7 +46,6 @@ type Service struct {
 	targets   map[wire.PartitionID]target // at most one for each local replica
 	announced int64                       // the version of the marks in announceTrims
 	nextRound time.Duration
-	delays    delayTopics
 	nextList  time.Duration // of the quarantines
 }
 
@@ -89,7 +89,6 @@ func (s *Service) Close() {
 func (s *Service) tick() {
 	image, now := s.Image(), s.Now().Mono
 	s.mu.Lock()
-	s.delays.follow(image)
 	s.announceTrims(image)
 	ops := s.unsavedOps(image)
 	if now >= s.nextRound {
@@ -136,9 +135,9 @@ func (s *Service) beginRound(image *coord.Image, now time.Duration) (garbage []c
 			s.aim(id, min(markOf(item), p.View().Start), now)
 		}
 	}
-	for id := range s.delays.partitions {
-		if p := s.Set.Replica(id); p != nil && s.Interval > 0 {
-			s.aim(id, p.View().Start, now)
+	for claim := range delay.Claims(image) { // a claim precedes the first trim, and outlasts delay.target
+		if p := s.Set.Replica(claim.Source); p != nil && s.Interval > 0 {
+			s.aim(claim.Source, p.View().Start, now)
 		}
 	}
 	return garbage

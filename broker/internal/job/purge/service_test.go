@@ -92,19 +92,3 @@ func TestRequestWaitsForTheUnlinkOfWholeSegments(t *testing.T) {
 		t.Fatalf("progress %+v", s.Local(req))
 	}
 }
-
-func TestRoundPurgesATopicThatDelayedOnlyBetweenRounds(t *testing.T) {
-	h, p := trimmed(t)
-	h.Create("target")
-	newService(h, time.Hour)
-	h.Advance(time.Minute) // past the first round
-	h.Must(h.Submit(coord.AlterTopic{ID: p.ID().Topic, Set: nodetest.Settings("delay.target=target")}))
-	h.Advance(time.Minute)
-	h.Must(h.Submit(coord.AlterTopic{ID: p.ID().Topic, Unset: []string{"delay.target"}}))
-	if !h.Stored("secret") {
-		t.Fatal("the record was gone before the round")
-	}
-	if h.Advance(time.Hour); h.Stored("secret") || !h.Stored("public") {
-		t.Fatalf("trimmed record stored: %t, live record stored: %t", h.Stored("secret"), h.Stored("public"))
-	}
-}
