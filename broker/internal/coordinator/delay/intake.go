@@ -253,8 +253,11 @@ func (f *intakeFetch) add(in *intake) {
 
 func (s *intakes) send(f *intakeFetch) {
 	f.req.MaxWaitMillis, f.req.MinBytes, f.req.MaxBytes, f.req.ReadCommitted = uint32(intakeWait.Milliseconds()), 1, intakeBytes, true
-	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return in.awaitedUntil > f.sent || in.deferred || in.hurried() }) {
+	awaited := func(in *intake) bool { return in.awaitedUntil > f.sent }
+	if slices.ContainsFunc(f.intakes, func(in *intake) bool { return awaited(in) && in.leader.patientTo == 0 || in.deferred || in.hurried() }) {
 		f.req.MaxWaitMillis = 0
+	} else if slices.ContainsFunc(f.intakes, awaited) { // its source is not ready, and would give the same response at once
+		f.req.MaxWaitMillis = uint32(forwardingWait.Milliseconds())
 	} else if f.resting {
 		f.req.MaxWaitMillis = uint32(restingWait.Milliseconds())
 	} else if s.forwards > 0 {

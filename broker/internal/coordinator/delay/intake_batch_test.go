@@ -557,3 +557,31 @@ func TestBatchesAgreeWithAModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runStreamModel(t, seed) })
 	}
 }
+
+func TestUnavailableSourceIsNotPolledWithoutPause(t *testing.T) {
+	faults := map[string]func(*streamRig){
+		"down":    func(r *streamRig) { r.down = true },
+		"silent":  func(r *streamRig) { r.silent = true },
+		"unready": func(r *streamRig) { r.unready, r.epoch = true, r.epoch+1 },
+	}
+	for name, fault := range faults {
+		for _, c := range []struct{ deferred, elected bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+			r := newStreamRig(t)
+			r.run(time.Second)
+			if c.deferred {
+				r.untilDeferred()
+			}
+			r.produce(tombstone("first"))
+			fault(r)
+			if c.elected {
+				r.Elect()
+			}
+			r.routesChanged()
+			r.requests = 0
+			r.run(urgentWithin)
+			if limit := int(urgentWithin / forwardingWait); r.requests > limit {
+				t.Errorf("%s, %+v: %d requests, want at most %d", name, c, r.requests, limit)
+			}
+		}
+	}
+}
