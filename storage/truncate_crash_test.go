@@ -25,7 +25,6 @@ func killsDuring(fs *vfs.MemFS, dir string, work func()) (disks []*vfs.MemFS) {
 // interruptedTruncations calls check with each state of the disk during a truncation to each offset.
 // The log is in sync mode, and has two records in each segment.
 func interruptedTruncations(t *testing.T, flushed bool, check func(what string, disk *vfs.MemFS, to wire.Offset)) {
-	testenv.Medium(t)
 	testenv.Sequential(t)
 	const end wire.Offset = 7
 	for to := range end {
@@ -87,6 +86,7 @@ func checkRecovery(t *testing.T, what string, disk *vfs.MemFS, to wire.Offset) {
 }
 
 func TestKillDuringTruncation(t *testing.T) {
+	testenv.Medium(t)
 	interruptedTruncations(t, false, func(what string, disk *vfs.MemFS, to wire.Offset) { checkRecovery(t, what, disk, to) })
 }
 
@@ -100,6 +100,7 @@ func TestKillsDuringTruncationAndItsRecovery(t *testing.T) {
 }
 
 func TestPowerLossDuringTruncation(t *testing.T) {
+	testenv.Medium(t)
 	interruptedTruncations(t, true, func(what string, disk *vfs.MemFS, to wire.Offset) {
 		for _, model := range []vfs.CrashModel{vfs.CrashNone, vfs.CrashPrefix, vfs.CrashPages, vfs.CrashPages, vfs.CrashPages, vfs.CrashTorn} {
 			checkRecovery(t, fmt.Sprintf("%s, model %v", what, model), disk.Crash(model), to)

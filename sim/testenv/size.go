@@ -18,7 +18,8 @@ func Long(t *testing.T) {
 }
 
 // Medium marks a test of about half a second or more that every change must pass. It is
-// skipped unless -run selects it, or TEST_LONG or TEST_MEDIUM is set, as in .ci/run.
+// skipped unless -run selects it, or TEST_LONG or TEST_MEDIUM is set.
+// Call it in the test's own function, where .ci/run looks for it.
 func Medium(t *testing.T) {
 	t.Helper()
 	if os.Getenv("TEST_MEDIUM") == "" && flag.Lookup("test.run").Value.String() == "" {

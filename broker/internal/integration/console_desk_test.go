@@ -9,13 +9,11 @@ import (
 
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/sim/testca"
-	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // openDesk starts one broker with logins, and a browser that is logged in as admin.
 func openDesk(t *testing.T) *tour {
-	testenv.Medium(t)
 	v := &tour{tab: openTab(t, 1280, 900)}
 	password := testca.Write(t, t.TempDir(), "password", []byte("password"), 0o600)
 	v.nodes = newConsoleNodes(t, 1, "auth=scram", "admin-password-file="+password, "allow-insecure-auth=true")

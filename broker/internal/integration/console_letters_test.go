@@ -6,10 +6,12 @@ import (
 	"testing"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 func TestTwoUsersHandleDeadLetters(t *testing.T) {
+	testenv.Medium(t)
 	v := openDesk(t)
 	v.ok(v.admin.CreateTopic(t.Context(), client.TopicSpec{Name: "orders"}))
 	v.fill("orders", 130, func(i int) client.Record { return client.Record{Key: fmt.Append(nil, "o-", i), Value: []byte("paid")} })
@@ -50,6 +52,7 @@ func TestTwoUsersHandleDeadLetters(t *testing.T) {
 }
 
 func TestConsoleRepairsALetter(t *testing.T) {
+	testenv.Medium(t)
 	v, ctx := openDesk(t), t.Context()
 	topic := strings.Repeat("w", 150)
 	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: topic}))
@@ -99,6 +102,7 @@ func TestConsoleRepairsALetter(t *testing.T) {
 }
 
 func TestConsoleOfABlockedQueue(t *testing.T) {
+	testenv.Medium(t)
 	v, ctx := openDesk(t), t.Context()
 	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "jobs"}))
 	v.ok(nil, v.admin.Operator().AlterGroup(ctx, "ship", client.GroupChange{Set: []wire.Setting{{Key: "share.order", Value: "strict"}}}))

@@ -125,6 +125,7 @@ func TestConsolePagesBlockedKeys(t *testing.T) {
 }
 
 func TestConsolePagesATimelineAndACLs(t *testing.T) {
+	testenv.Medium(t)
 	v, ctx := openDesk(t), t.Context()
 	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: "orders"}))
 	v.fill("orders", 130, func(i int) client.Record { return client.Record{Key: []byte("k"), Value: fmt.Append(nil, "v", i)} })

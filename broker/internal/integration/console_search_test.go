@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/client"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
 // What a page shows, a field takes: times, although the browser is in Berlin, and offsets with commas.
 func TestConsoleTakesWhatItShows(t *testing.T) {
+	testenv.Medium(t)
 	v := openDesk(t)
 	v.ok(v.admin.CreateTopic(t.Context(), client.TopicSpec{Name: "orders"}))
 	start := time.Date(2020, 7, 1, 10, 0, 0, 250e6, time.UTC)
@@ -57,6 +59,7 @@ func TestConsoleTakesWhatItShows(t *testing.T) {
 }
 
 func TestConsoleSearches(t *testing.T) {
+	testenv.Medium(t)
 	v := openDesk(t)
 	id, err := v.admin.CreateTopic(t.Context(), client.TopicSpec{Name: "Shop", Partitions: 3})
 	v.ok(id, err)
@@ -105,6 +108,7 @@ func TestConsoleSearches(t *testing.T) {
 }
 
 func TestConsolePagesLongLists(t *testing.T) {
+	testenv.Medium(t)
 	v, ctx := openDesk(t), t.Context()
 	long := strings.Repeat("w", 180)
 	v.ok(v.admin.CreateTopic(ctx, client.TopicSpec{Name: long, Partitions: 3}))

@@ -42,7 +42,6 @@ func (s *site) commitTail(topic string) {
 }
 
 func withMirroredTail(t *testing.T, test func(a, b *site)) {
-	testenv.Medium(t)
 	twoSites(t, 3, func(a, b *site) {
 		a.drop("orders")
 		a.createOnTwoNodes("orders", 1)
@@ -54,6 +53,7 @@ func withMirroredTail(t *testing.T, test func(a, b *site)) {
 }
 
 func TestMirrorPutsALateTailBeforeAGrowth(t *testing.T) {
+	testenv.Medium(t)
 	withMirroredTail(t, func(a, b *site) {
 		a.must(a.AddPartitions(a.ctx, "orders", 2, false))
 		time.Sleep(45 * time.Second)
@@ -67,6 +67,7 @@ func TestMirrorPutsALateTailBeforeAGrowth(t *testing.T) {
 }
 
 func TestPlannedPromotionAwaitsALateTail(t *testing.T) {
+	testenv.Medium(t)
 	withMirroredTail(t, func(a, b *site) {
 		b.startPromotion(20 * time.Second)
 		a.commitTail("orders")

@@ -229,6 +229,7 @@ func TestFailingAuditCopyDelaysOneResponse(t *testing.T) {
 func diskFull() error { return syscall.ENOSPC }
 
 func TestAuditedAccessStopsWhileNoBrokerTakesACopy(t *testing.T) {
+	testenv.Medium(t)
 	testAuditedAccessStops(t, 3, "audit_copy_failing", func(s *secured, fault func() error) {
 		s.beforeAuditCopy(2, fault)
 		s.beforeAuditCopy(3, fault)

@@ -127,12 +127,12 @@ func (s *secured) endOfOrders() wire.Offset {
 }
 
 func TestAuditedAccessStopsWhileItsEventsCannotBeFlushed(t *testing.T) {
+	testenv.Medium(t)
 	testAuditedAccessStops(t, 1, "audit_spool_failing", (*secured).beforeAuditSync)
 }
 
 // testAuditedAccessStops has inject make an operation on a disk fail, and then hang.
 func testAuditedAccessStops(t *testing.T, nodes int, finding string, inject func(*secured, func() error)) {
-	testenv.Medium(t)
 	f := func(hangs bool) {
 		withLogins(t, nodes, func(ctx context.Context, s *secured) {
 			var broken atomic.Bool

@@ -13,6 +13,7 @@ import (
 	"github.com/teralog/teralog/client"
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/internal/base/feature"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/storage/vfs"
 	"github.com/teralog/teralog/wire"
 	"github.com/teralog/teralog/wire/rpc"
@@ -289,6 +290,7 @@ func TestRecordsFromTheFutureAreRefused(t *testing.T) {
 }
 
 func TestOneSlowClockRefusesNoRecord(t *testing.T) {
+	testenv.Medium(t)
 	for size := 1; size <= 3; size++ {
 		for _, fromStart := range []bool{false, true} {
 			var clock wrongClock

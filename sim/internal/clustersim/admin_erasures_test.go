@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/teralog/teralog/sim/internal/world"
+	"github.com/teralog/teralog/sim/testenv"
 	"github.com/teralog/teralog/wire"
 )
 
@@ -25,6 +26,7 @@ func (a *admin) mustErase(topic string) *adminErasure {
 
 // The controller dates the erasure, searches for its copies, and stamps some of those.
 func TestErasureWithAWrongClockOnTheController(t *testing.T) {
+	testenv.Medium(t)
 	for _, skew := range []time.Duration{-16 * 24 * time.Hour, 16 * 24 * time.Hour} {
 		adminScript(t, adminPlan{erasing: true, strict: true, distant: true}, func(a *admin) {
 			site := a.active
@@ -41,6 +43,7 @@ func TestErasureWithAWrongClockOnTheController(t *testing.T) {
 }
 
 func TestReceiptNamesCopiesInTheTrash(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		names := []string{retryTopic, letterTopic, delayTopic}
 		for _, name := range names {
@@ -57,6 +60,7 @@ func TestReceiptNamesCopiesInTheTrash(t *testing.T) {
 
 // The standby waits for a source that no longer offers the erasure, and the source for a delay topic that nothing empties.
 func TestErasureEndsAfterItsTopicIsDeleted(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true, standby: true}, func(a *admin) {
 		e := a.mustErase(targetTopic)
 		a.pass(4 * time.Second)
@@ -70,6 +74,7 @@ func TestErasureEndsAfterItsTopicIsDeleted(t *testing.T) {
 }
 
 func TestErasureOfDelaysDuringASwitchOfSites(t *testing.T) {
+	testenv.Medium(t)
 	for _, command := range []string{"drill", "promote"} {
 		adminScript(t, adminPlan{erasing: true, standby: true, distant: true}, func(a *admin) {
 			a.mustErase(targetTopic)
@@ -80,6 +85,7 @@ func TestErasureOfDelaysDuringASwitchOfSites(t *testing.T) {
 }
 
 func TestRestoreErasesTheRetriesOfATopicThatItLacks(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true, distant: true}, func(a *admin) {
 		a.clients.pause()
 		a.must("delete to the trash", a.active, queueTopic)
@@ -90,6 +96,7 @@ func TestRestoreErasesTheRetriesOfATopicThatItLacks(t *testing.T) {
 }
 
 func TestErasureIsRepeatedOnAnOldDisk(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		n := a.active.nodes[0]
 		a.clients.pause()
@@ -102,6 +109,7 @@ func TestErasureIsRepeatedOnAnOldDisk(t *testing.T) {
 }
 
 func TestErasureEndsBesideTheCopyOfDeletedLetters(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true, standby: true}, func(a *admin) {
 		a.awaitCut()
 		a.must("delete", a.active, letterTopic)
@@ -110,6 +118,7 @@ func TestErasureEndsBesideTheCopyOfDeletedLetters(t *testing.T) {
 }
 
 func TestReceiptNamesTheQuarantineOfADeletedTopic(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		id := wire.PartitionID{Topic: a.active.image.Topic(plainTopic).ID}
 		a.alter(a.active, plainTopic, "hold=on") // so that no replica gets to its check
@@ -124,6 +133,7 @@ func TestReceiptNamesTheQuarantineOfADeletedTopic(t *testing.T) {
 
 // The command names only the partitions in which it has found records.
 func TestReceiptNamesTheQuarantineOfAPartitionWithoutAMatch(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		site := a.active
 		topic := site.image.Topic(plainTopic)
@@ -144,6 +154,7 @@ func TestReceiptNamesTheQuarantineOfAPartitionWithoutAMatch(t *testing.T) {
 }
 
 func TestRestoreAppliesAnErasureInAPartitionThatItLacks(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true}, func(a *admin) {
 		a.must("back up", a.active, queueTopic)
 		a.must("add partitions", a.active, queueTopic)
@@ -155,6 +166,7 @@ func TestRestoreAppliesAnErasureInAPartitionThatItLacks(t *testing.T) {
 }
 
 func TestRestoreAppliesAnErasureToAnEarlierCopyOfAMirror(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{erasing: true, standby: true}, func(a *admin) {
 		a.clients.pause()
 		a.must("back up", a.standby, plainTopic)

@@ -81,7 +81,6 @@ func TestAdminSeeds(t *testing.T) {
 // adminScript gives chosen commands in place of random ones, after five seconds of writes. All checks apply.
 func adminScript(t *testing.T, plan adminPlan, commands func(a *admin)) {
 	t.Helper()
-	testenv.Medium(t)
 	a := newAdmin(1, nil, plan)
 	r := a.play(func() {
 		a.pass(5 * time.Second)
@@ -112,12 +111,14 @@ func (a *admin) findings(site *cluster) (kinds []string) {
 }
 
 func TestTimeOutsArriveAfterTheirDelayTopicIsDeleted(t *testing.T) {
+	testenv.Medium(t)
 	for _, command := range []string{"delete to the trash", "delete"} {
 		adminScript(t, adminPlan{distant: true}, func(a *admin) { a.must(command, a.active, delayTopic) })
 	}
 }
 
 func TestDeletionOfADelayTopicWaitsForAFailover(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{distant: true}, func(a *admin) {
 		site := a.active
 		controller := site.node(wire.NodeID(site.nodes[0].process.b.Quorum().Leader.ID))
@@ -141,6 +142,7 @@ func TestDeletionOfADelayTopicWaitsForAFailover(t *testing.T) {
 }
 
 func TestPromotionTakesTheBatchOfADelayTopicThatItMayNotSeal(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{distant: true, withheld: true, standby: true}, func(a *admin) {
 		a.pass(6 * time.Second)
 		a.clients.pause()
@@ -150,6 +152,7 @@ func TestPromotionTakesTheBatchOfADelayTopicThatItMayNotSeal(t *testing.T) {
 }
 
 func TestCopiesReturnWritableFromTheTrashAfterAPromotion(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		names := []string{plainTopic, compactedTopic, tieredTopic, queueTopic}
 		for _, name := range names {
@@ -165,6 +168,7 @@ func TestCopiesReturnWritableFromTheTrashAfterAPromotion(t *testing.T) {
 }
 
 func TestRestoreOfAStandbyOpensItsDelayTopic(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		a.must("back up", a.standby, delayTopic)
 		a.must("restore a topic", a.standby, delayTopic)
@@ -172,6 +176,7 @@ func TestRestoreOfAStandbyOpensItsDelayTopic(t *testing.T) {
 }
 
 func TestNothingWaitsForATopicInTheTrash(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{strict: true}, func(a *admin) {
 		a.pass(10 * time.Second) // for keys that wait behind dead letters
 		for _, name := range []string{delayTopic, targetTopic, queueTopic} {
@@ -186,6 +191,7 @@ func TestNothingWaitsForATopicInTheTrash(t *testing.T) {
 }
 
 func TestDeadLettersAreMirroredWithoutTheirRetryTopic(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		a.pass(10 * time.Second)
 		a.clients.pause()
@@ -199,6 +205,7 @@ func TestDeadLettersAreMirroredWithoutTheirRetryTopic(t *testing.T) {
 }
 
 func TestHealthNamesASealedDelayTopicWithAnOpenTarget(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{standby: true}, func(a *admin) {
 		for _, sealed := range []bool{true, false} {
 			a.setSealed(delayTopic, sealed)
@@ -213,6 +220,7 @@ func TestHealthNamesASealedDelayTopicWithAnOpenTarget(t *testing.T) {
 
 // No failback replaces the queue of the old source, so the advice of its health check has to work there.
 func TestOldSourceReportsStuckLettersUntilItsAdviceIsFollowed(t *testing.T) {
+	testenv.Medium(t)
 	adminScript(t, adminPlan{standby: true, strict: true}, func(a *admin) {
 		a.must("delete to the trash", a.active, letterTopic)
 		a.pass(3 * time.Second)
