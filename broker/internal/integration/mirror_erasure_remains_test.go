@@ -91,20 +91,26 @@ func TestErasureWaitsForTheCopyOfAnEarlierTopicOfTheSameName(t *testing.T) {
 	})
 }
 
-// The standby keeps the last cut of a deleted topic, with the delayed records that were pending then.
-func TestPromotionDeliversNoErasedDelayOfADeletedTopic(t *testing.T) {
+// The standby keeps the last cut of a topic that it no longer copies, with the delayed records that were pending then.
+func TestPromotionDeliversNoErasedDelayOfAnOldCut(t *testing.T) {
 	testenv.Medium(t)
-	for _, fate := range []string{"kept", "deleted", "trashed"} {
+	for _, fate := range []string{"kept", "deleted", "trashed", "stopped"} {
 		t.Run(fate, func(t *testing.T) {
 			twoSites(t, 1, func(a, b *site) {
 				if fate == "trashed" {
 					a.set("orders", "trash.period", "3d")
 				}
+				if fate == "stopped" {
+					a.create("orders-other", 1) // so that the mirror goes on
+				}
 				value(a.schedule("Mallory-later", 4*time.Minute))(a)
 				value(a.schedule("kept", 4*time.Minute))(a)
 				id, _ := eraseUnmirrored(a, b, "orders", a.spec("dr"))
-				if fate != "kept" {
+				switch fate {
+				case "deleted", "trashed":
 					a.drop("orders")
+				case "stopped":
+					a.trimUncopied()
 				}
 				b.Restart()
 				time.Sleep(2 * time.Minute)
@@ -119,6 +125,32 @@ func TestPromotionDeliversNoErasedDelayOfADeletedTopic(t *testing.T) {
 			})
 		})
 	}
+}
+
+// trimUncopied writes to orders and trims that, which stops the copy of a standby that is down.
+func (s *site) trimUncopied() {
+	s.t.Helper()
+	p := value(s.NewProducer(client.ProducerOptions{}))(s)
+	defer p.Close()
+	written := value(p.Produce(s.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte("gone")}))(s)
+	value(s.Trim(s.ctx, "orders", 0, written.Offset+1))(s)
+}
+
+func TestReceiptNamesACopyThatHasStopped(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.create("orders-other", 1) // so that the mirror goes on
+		value(a.schedule("Mallory-later", 24*time.Hour))(a)
+		id, mirror := eraseUnmirrored(a, b, "orders", a.spec("dr"))
+		a.trimUncopied()
+		b.Restart()
+		a.wantReceipt(id, wire.ErasureRemains, mirror, "copy of orders", "has stopped")
+		b.wantOnDisk("Mallory-later", true)
+		b.drop("orders")
+		b.must(b.ResumeMirror(b.ctx, "dr"))
+		time.Sleep(10 * time.Minute) // the default of purge-within
+		b.wantOnDisk("Mallory", false)
+	})
 }
 
 func TestReceiptNamesAMirrorsCopyInTheTrash(t *testing.T) {

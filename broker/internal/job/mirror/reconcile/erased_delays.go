@@ -37,7 +37,7 @@ func (r *round) dropErasedDelays(co *task.Coro) error {
 		if h.Awaits == r.Name && !slices.Contains(erased.Notes(image, h.ID), note) {
 			notes = append(notes, erased.NoteOp(h.ID, note))
 		}
-		if h.Awaits != r.Name && !slices.ContainsFunc(erased.Notes(image, h.ID), namesOrphan) { // the cut of a deleted topic stays as it was
+		if h.Awaits != r.Name && !slices.ContainsFunc(erased.Notes(image, h.ID), namesOrphan) { // the cut of such a copy stays as it was
 			continue
 		}
 		for p := range erased.Parts(image, h.ID) {

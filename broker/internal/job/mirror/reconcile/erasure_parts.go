@@ -126,7 +126,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	return parts, nil
 }
 
-const orphanDetail = "it is in the trash, or the source has deleted the topic, so it may have records that were not found, " +
+const orphanDetail = "it has stopped or is in the trash, or the source has deleted the topic, so it may have records that were not found, " +
 	"and keeps the delayed records of its last cut; delete it for good"
 
 func namesOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
@@ -136,13 +136,13 @@ func (f *erasureFollower) isOrphan(l meta.Link) bool {
 	return l.Topic.Trashed() || slices.Contains(f.deleted, l.Source)
 }
 
-// nameOrphans returns the operations that name such copies in the receipts of the pending erasures.
+// nameOrphans returns the operations that name such copies, and those that have stopped, in the receipts of the pending erasures.
 // One keeps older values, its last cut's delayed records, and records that the source could not search.
 func (f *erasureFollower) nameOrphans() (ops []coord.Op) {
 	image := f.Image()
 	for _, source := range slices.Sorted(maps.Keys(f.links)) {
 		l := f.links[source]
-		if !f.isOrphan(l) {
+		if !f.isOrphan(l) && f.FailureOf(wire.PartitionID{Topic: l.Topic.ID}) == nil {
 			continue
 		}
 		name := l.Topic.Name
