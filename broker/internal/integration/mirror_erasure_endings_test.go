@@ -110,6 +110,38 @@ func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
 	}
 }
 
+// A standby compacts only what its source has had for a while, and that time stands still for such a copy.
+func TestErasureEndsWhenACompactedCopyStopsFollowing(t *testing.T) {
+	testenv.Medium(t)
+	for _, fate := range []string{"deleted", "trashed", "stopped"} {
+		t.Run(fate, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.create("orders-other", 1) // so that the mirror goes on
+				a.set("orders", "cleanup.policy", "compact,delete")
+				if fate == "trashed" {
+					a.set("orders", "trash.period", "3d")
+				}
+				a.must(a.write("orders", "one"))
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				a.must(a.write("orders", "Mallory"))
+				id := a.eraseValue("Mallory")
+				b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0", "waits for node 1")
+				b.Kill(1)
+				b.wantOnDisk("Mallory", true)
+				if fate == "stopped" {
+					a.trimUncopied()
+				} else {
+					a.drop("orders")
+				}
+				b.Restart()
+				a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of orders")
+				b.wantOnDisk("Mallory", false)
+			})
+		})
+	}
+}
+
 func TestReceiptNamesTheMirrorOfACopyThatIsDeleted(t *testing.T) {
 	testenv.Medium(t)
 	twoSites(t, 1, func(a, b *site) {

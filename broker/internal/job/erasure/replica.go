@@ -121,6 +121,9 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	var target wire.Offset
 	var newest int64
 	for _, p := range j.parts {
+		if _, named := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic)); named.Version != 0 {
+			continue // without new cuts, the copy may never be compacted that far
+		}
 		h, _ := erased.Find(image, p.Erasure)
 		target, newest = max(target, p.CompactTo), max(newest, h.Created)
 	}

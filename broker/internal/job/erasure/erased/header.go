@@ -114,6 +114,9 @@ func Note(image *coord.Image, id, subject string) (s wire.ErasureStatement, _ co
 	return s, item
 }
 
+// CopySubject is that of the statement which names a mirror's copy that no longer follows its source.
+func CopySubject(topic string) string { return "copy of " + topic }
+
 // Notes returns the stored statements of an erasure.
 func Notes(image *coord.Image, id string) (all []wire.ErasureStatement) {
 	for item := range image.Items(NotesTable, id+"/") {

@@ -147,7 +147,7 @@ func (f *erasureFollower) nameOrphans() (ops []coord.Op) {
 		}
 		name := l.Topic.Name
 		origins := append(ownership.LineageOf([]string{name}).Origins(name), name)
-		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "copy of " + name, Detail: orphanDetail}
+		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: erased.CopySubject(name), Detail: orphanDetail}
 		for _, id := range slices.Sorted(maps.Keys(f.pending)) {
 			h, _ := erased.Find(image, id)
 			if _, stored := erased.Note(image, id, note.Subject); stored.Version == 0 && slices.ContainsFunc(h.Topics, func(t string) bool { return slices.Contains(origins, t) }) {
