@@ -111,7 +111,7 @@ func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
 }
 
 // A standby compacts only what its source has had for a while, and that time stands still for such a copy.
-func TestErasureEndsWhenACompactedCopyStopsFollowing(t *testing.T) {
+func TestErasureWaitsForACompactedCopyThatStopsFollowing(t *testing.T) {
 	testenv.Medium(t)
 	for _, fate := range []string{"deleted", "trashed", "stopped"} {
 		t.Run(fate, func(t *testing.T) {
@@ -121,10 +121,15 @@ func TestErasureEndsWhenACompactedCopyStopsFollowing(t *testing.T) {
 				if fate == "trashed" {
 					a.set("orders", "trash.period", "3d")
 				}
-				a.must(a.write("orders", "one"))
+				p := value(a.NewProducer(client.ProducerOptions{}))(a)
+				defer p.Close()
+				put := func(text string) {
+					value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte("k"), Value: []byte(text)}))(a)
+				}
+				put("older-value")
 				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 				b.settle("dr")
-				a.must(a.write("orders", "Mallory"))
+				put("Mallory")
 				id := a.eraseValue("Mallory")
 				b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0", "waits for node 1")
 				b.Kill(1)
@@ -135,8 +140,16 @@ func TestErasureEndsWhenACompactedCopyStopsFollowing(t *testing.T) {
 					a.drop("orders")
 				}
 				b.Restart()
-				a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of orders")
+				a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "orders/0", "delete it for good")
+				if fate == "trashed" {
+					a.must(a.UndeleteTopic(a.ctx, "orders"))
+				} else {
+					b.drop("orders")
+					b.must(b.ResumeMirror(b.ctx, "dr"))
+				}
+				a.wantReceipt(id, wire.ErasureRemains, "mirror dr@")
 				b.wantOnDisk("Mallory", false)
+				b.wantOnDisk("older-value", false)
 			})
 		})
 	}

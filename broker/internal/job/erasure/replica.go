@@ -121,9 +121,6 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	var target wire.Offset
 	var newest int64
 	for _, p := range j.parts {
-		if _, named := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic)); named.Version != 0 {
-			continue // without new cuts, the copy may never be compacted that far
-		}
 		h, _ := erased.Find(image, p.Erasure)
 		target, newest = max(target, p.CompactTo), max(newest, h.Created)
 	}
@@ -142,6 +139,13 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	}
 	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
 		return fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
+	}
+	isNamed := func(p erased.Part) bool {
+		_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
+		return note.Version != 0
+	}
+	if t.Config.Mirror == coord.MirrorTarget && slices.ContainsFunc(j.parts, isNamed) { // a copy is compacted only up to its cut
+		return errors.New("older values stay until the copy follows its source again, or you delete it for good")
 	}
 	return errNotYet
 }

@@ -126,7 +126,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	return parts, nil
 }
 
-const orphanDetail = "it has stopped or is in the trash, or the source has deleted the topic, so it may have records that were not found, " +
+const orphanDetail = "it has stopped or is in the trash, or the source has deleted the topic, so it may have older values and records that were not found, " +
 	"and keeps the delayed records of its last cut; delete it for good"
 
 func namesOrphan(s wire.ErasureStatement) bool { return s.Detail == orphanDetail }
