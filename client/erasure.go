@@ -60,7 +60,7 @@ func (o Operator) PlanErasure(ctx context.Context, q ErasureQuery) (*ErasurePlan
 		}
 		p.searches = append(p.searches, s)
 	}
-	return p, p.search(ctx)
+	return p, runSearches(ctx, p.searches)
 }
 
 // askErasure is askAny for a request that is served from current metadata, so that a missing topic or a full table is final.
@@ -76,8 +76,17 @@ func (c *Client) askErasure(ctx context.Context, req, resp wire.Message) error {
 	})
 }
 
-func (p *ErasurePlan) search(ctx context.Context) error {
-	for _, s := range p.searches {
+// searchAgain finds what has arrived since the last search.
+func (p *ErasurePlan) searchAgain(ctx context.Context) error {
+	before := p.total
+	if err := runSearches(ctx, p.searches); err != nil || p.total == before {
+		return err
+	}
+	return runSearches(ctx, p.searches[:len(p.query.Topics)]) // the original of a new copy may have come after the search of its topic
+}
+
+func runSearches(ctx context.Context, searches []*topicSearch) error {
+	for _, s := range searches {
 		if err := s.run(ctx); err != nil {
 			return fmt.Errorf("search %s: %w", s.topic, err)
 		}
@@ -166,7 +175,7 @@ func (p *ErasurePlan) Erase(ctx context.Context, o ErasureOptions) (id string, _
 			err = p.forgetTaken(ctx)
 		}
 		if err == nil {
-			err = p.search(ctx)
+			err = p.searchAgain(ctx)
 		}
 		req.Complete = len(p.untaken) == 0 && !slices.Contains(slices.Collect(maps.Values(p.delays)), true) && cancelled == int64(len(pending))
 		if err == nil && (req.Complete || round == maxErasureRounds) {

@@ -309,6 +309,31 @@ func TestErasureRemovesRetriesAndLetters(t *testing.T) {
 	}
 }
 
+func TestErasureFindsTheOriginalOfALetterThatOvertakesItsSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLogRig(t, 1)
+		r.ok(r.create())
+		r.handleSecret(client.RetryPolicy{}, 0)
+		time.Sleep(10 * time.Second)
+		match := func(f *client.FoundRecord) (bool, error) {
+			if string(f.Value) == "7" {
+				r.put(hidden("b"))
+				time.Sleep(10 * time.Second) // until it is a dead letter
+			}
+			return bytes.Contains(f.Value, []byte(secret)), nil
+		}
+		plan, err := r.c.Operator().PlanErasure(t.Context(), client.ErasureQuery{Topics: []string{"t"}, Match: match})
+		r.ok(err)
+		r.put(client.Record{Topic: "t", Key: []byte("c"), Value: []byte("7")}) // for the last search
+		id, err := plan.Erase(t.Context(), client.ErasureOptions{Urgent: true})
+		r.ok(err)
+		if e := r.awaitErasure(id, wire.ErasureConfirmed); e.Records != 2 || e.Copies != 2 {
+			t.Errorf("the receipt is %+v", e)
+		}
+		r.wantHolders(0)
+	})
+}
+
 func TestQueueGoesOnAfterAnErasure(t *testing.T) {
 	testenv.Medium(t)
 	for name, c := range map[string]struct {

@@ -137,18 +137,23 @@ func (a *admin) search(t *coord.Topic) (found []sighting, ends []wire.Offset) {
 			found = append(found, s)
 		}
 	}
+	var ofLetters []func() // like the command, it reads the topic after it has found a letter
+	if letters := site.image.Topic(letterTopic); letters != nil && t.Name == queueTopic {
+		site.newClient().readStored(wire.PartitionID{Topic: letters.ID}, func(r *wire.Record, _ wire.Batch) {
+			if e, sealed := handlertopic.Open(*r); sealed && int(e.Partition) < len(t.States) {
+				value, s := slices.Clone(e.Value), sighting{id: wire.PartitionID{Topic: t.ID, Partition: e.Partition}, position: wire.ErasedRecord{Offset: e.Offset, AppendTime: wire.NotStored, Time: e.Time}}
+				ofLetters = append(ofLetters, func() { add(value, s) })
+			}
+		})
+	}
 	for n := range int32(len(t.States)) {
 		id := wire.PartitionID{Topic: t.ID, Partition: n}
 		ends = append(ends, site.newClient().readStored(id, func(r *wire.Record, b wire.Batch) {
 			add(r.Value, sighting{id: id, position: b.Position(r)})
 		}))
 	}
-	if letters := site.image.Topic(letterTopic); letters != nil && t.Name == queueTopic {
-		site.newClient().readStored(wire.PartitionID{Topic: letters.ID}, func(r *wire.Record, _ wire.Batch) {
-			if e, sealed := handlertopic.Open(*r); sealed && int(e.Partition) < len(ends) {
-				add(e.Value, sighting{id: wire.PartitionID{Topic: t.ID, Partition: e.Partition}, position: wire.ErasedRecord{Offset: e.Offset, AppendTime: wire.NotStored, Time: e.Time}})
-			}
-		})
+	for _, addLetter := range ofLetters {
+		addLetter()
 	}
 	for n := int32(0); t.Name == targetTopic && int(n) < len(site.image.TopicByID(coord.DelaysTopic).States); n++ {
 		ask := func(req, resp wire.Message) error {
