@@ -14,14 +14,23 @@ const maxPagePartitions = 2000
 func (h *metadataHandler) describeTopicPartitions(req *protocol.DescribeTopicPartitionsRequest) *protocol.DescribeTopicPartitionsResponse {
 	all, _ := h.listener.brokers(h.image(), wire.NoNode)
 	resp, live, space := new(protocol.DescribeTopicPartitionsResponse), nodeSet(all), int(min(max(req.MaxPartitions, 1), maxPagePartitions))
-	for _, name := range h.remainingTopics(req) {
+	refuse := func(name string, err error) (refused bool) {
+		if err != nil {
+			resp.Topics = append(resp.Topics, protocol.TopicPage{Code: metadataErrors.code(err), Name: name, Operations: noOperations})
+		}
+		return err != nil
+	}
+	names := h.remainingTopics(req)
+	if len(req.Topics) > 0 { // Kafka reports a denial without waiting for the topic's page
+		names = slices.DeleteFunc(names, func(name string) bool { return refuse(name, h.authorize(onTopic, name)) })
+	}
+	for _, name := range names {
 		if space == 0 {
 			resp.Next = protocol.PartitionCursor{Topic: name}
 			break
 		}
 		t, err := h.findOrCreate(protocol.MetadataQuery{Name: name}, false)
-		if err != nil {
-			resp.Topics = append(resp.Topics, protocol.TopicPage{Code: metadataErrors.code(err), Name: name, Operations: noOperations})
+		if refuse(name, err) {
 			continue
 		}
 		from := 0
