@@ -107,7 +107,7 @@ func (a *admin) erasuresIn(b *adminBackup) (all []*adminErasure) {
 	return all
 }
 
-// helpErasure ends what an erasure rightly waits for: holds, a blocked delay topic, and a mirror or a copy that has stopped.
+// helpErasure ends what an erasure rightly waits for: holds, a blocked delay topic, and a mirror that has stopped.
 func (a *admin) helpErasure() {
 	for _, site := range a.sites() {
 		var held []string // also of restored copies, which have their originals' holds
@@ -124,11 +124,6 @@ func (a *admin) helpErasure() {
 	a.openRoute()
 	if a.phase == copying {
 		a.mendMirror()
-		for _, e := range a.erasures {
-			if pending := a.receipt(e, a.standby).pending; strings.Contains(pending, "or you delete it for good") {
-				a.giveUpCopy(e.topic + ": the erasure waits for it")
-			}
-		}
 	}
 }
 

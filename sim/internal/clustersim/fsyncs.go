@@ -14,7 +14,7 @@ const fsyncsPerTask, fsyncsPerSegment = 12, 4
 
 var (
 	partitionFolder = regexp.MustCompile(`^.*/partition-\d+`)
-	segmentFile     = regexp.MustCompile(`^.*/\d{20}\.`) // with its folder, since a copy in quarantine can have the same name
+	segmentFile     = regexp.MustCompile(`/\d{20}\.`)
 )
 
 // An fsyncSeries is what one task of a partition has waited for so far.

@@ -82,11 +82,6 @@ var allowed = []allowance{
 		example: withTopic + "LogIn; Grant on=cluster; ListConfigResources",
 	},
 	{
-		reason:  "The refusal of a topic does not give its id, which would show that it exists.",
-		context: `^AlterShareGroupOffsets.*acls:`, field: `Topics\[.\]\.TopicID$`, ours: "^$",
-		example: withTopic + "LogIn; Grant on=group; AlterShareGroupOffsets",
-	},
-	{
 		reason:  "Brokers do not use Kafka's protocol among themselves, so CLUSTER_ACTION allows nothing.",
 		context: `^(OffsetForLeaderEpoch|WriteTxnMarkers).*acls:.*allow-(all|cluster_action)-cluster`, ours: "(TOPIC|CLUSTER)_AUTHORIZATION_FAILED", diverges: true,
 		example: withTopic + "LogIn; Grant on=cluster; OffsetForLeaderEpoch",
