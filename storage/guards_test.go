@@ -214,6 +214,30 @@ func TestRestartIsDurableAroundItsCommitFile(t *testing.T) {
 	requireDurable()
 }
 
+// A partition serves nothing while it waits for them.
+func TestFsyncsOfARestartDoNotDependOnTheOldLog(t *testing.T) {
+	fsyncs := func(use func(*diskRig)) (n int) {
+		r := newDiskRig(t, false)
+		use(r)
+		r.fs.BeforeOp(func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync || op.Kind == vfs.OpSyncDir {
+				n++
+			}
+			return nil
+		})
+		r.must(r.dir.RestartLog(r.log, 20, nil))
+		return n
+	}
+	unused := fsyncs(func(*diskRig) {})
+	compacted := fsyncs(func(r *diskRig) {
+		r.must(r.append(10))
+		r.must(r.log.saveCleaned(cleanedState{passes: []cleanedPass{{5, 1}}}))
+	})
+	if compacted != unused {
+		t.Errorf("a restart takes %d fsyncs for a compacted log, and %d for an unused one", compacted, unused)
+	}
+}
+
 func TestNamesAreDurableBeforeTheFileThatPromisesThem(t *testing.T) {
 	f := func(r *diskRig, promise, promised string, work func() error) {
 		err := fmt.Errorf("%s was not written", promise)

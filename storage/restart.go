@@ -51,6 +51,8 @@ func (d *Dir) restartOpen(l *Log, at wire.Offset, producers []byte) error {
 	if err != nil {
 		return err
 	}
+	l.cleaned = cleanedState{} // its file is gone, like that of the epochs, so Reset need not sync either
+	l.epochs = epochs{home: l.home, asked: l.epochs.asked}
 	if err := l.Reset(at); err != nil {
 		return err
 	}
