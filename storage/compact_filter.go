@@ -34,7 +34,6 @@ type recordFilter struct {
 	keys    []keymap.Key
 	keyed   []keyedRecord // parallel to keys
 	keep    []bool
-	aborted []wire.AbortedTxn
 	out     []byte
 }
 
@@ -65,7 +64,7 @@ func (f *recordFilter) learn(b wire.Batch) bool {
 	if b.Count() > f.latest.Free() || b.NextOffset()-f.from >= math.MaxUint32 {
 		return false
 	}
-	if !b.Control() && !f.isAborted(b) && f.decode(b) {
+	if !b.Control() && !f.view.isAborted(b) && f.decode(b) {
 		if f.seen != nil {
 			f.keys = f.seen.Repeated(f.keys)
 		}
@@ -82,12 +81,8 @@ func (f *recordFilter) learn(b wire.Batch) bool {
 	return true
 }
 
-func (f *recordFilter) isAborted(b wire.Batch) bool {
-	if !b.Transactional() {
-		return false
-	}
-	f.aborted = f.view.Aborted(f.aborted[:0], b.BaseOffset(), b.NextOffset())
-	return slices.ContainsFunc(f.aborted, func(a wire.AbortedTxn) bool { return a.Covers(b) })
+func (v *View) isAborted(b wire.Batch) bool {
+	return b.Transactional() && slices.ContainsFunc(v.Aborted(nil, b.BaseOffset(), b.NextOffset()), func(a wire.AbortedTxn) bool { return a.Covers(b) })
 }
 
 // decode hashes the keys of b and reports whether all its records are well formed.
@@ -112,7 +107,7 @@ func (f *recordFilter) apply(b wire.Batch) (wire.Batch, error) {
 		return b, nil
 	}
 	kept := 0
-	if !b.Control() && !f.isAborted(b) {
+	if !b.Control() && !f.view.isAborted(b) {
 		kept = f.choose(b)
 	}
 	f.removed += int64(b.Count() - kept)

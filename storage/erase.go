@@ -30,6 +30,51 @@ func (v *View) FindErased(records wire.ErasedRecords, maxBytes int) (rest wire.E
 	return rest, false, nil
 }
 
+// OlderValues returns the records that compaction would remove in favour of some records of the log. A transaction
+// counts only if it has been committed below stable. It calls pause with the size of each batch that it has read.
+func (v *View) OlderValues(records wire.ErasedRecords, stable wire.Offset, pause func(bytes int)) (older wire.ErasedRecords, _ error) {
+	d := wire.Decoder{MaxRecords: maxRelative}
+	defer d.Release()
+	eachKeyed := func(from, to wire.Offset, f func(wire.Batch, *wire.Record)) error {
+		for s := v.Scan(from, v.End()); ; { // a batch may reach across to
+			b, err := s.Next()
+			if err == io.EOF || err == nil && b.BaseOffset() >= to {
+				return nil
+			}
+			if err == nil && !b.Control() && b.Validate(&d) == nil { // compaction leaves a malformed batch alone too
+				err = b.Records(&d, func(r *wire.Record) error {
+					if r.Key != nil {
+						f(b, r)
+					}
+					return nil
+				})
+			}
+			if err != nil {
+				return err
+			}
+			pause(len(b))
+		}
+	}
+	if records = records.Within(v.Start(), v.End()); len(records) == 0 {
+		return nil, nil
+	}
+	latest, end := map[string]wire.Offset{}, records[len(records)-1].Offset+1
+	err := eachKeyed(records[0].Offset, end, func(b wire.Batch, r *wire.Record) {
+		if len(records.Within(r.Offset, r.Offset+1)) > 0 && records.Has(b.Position(r)) && (!b.Transactional() || r.Offset < stable && !v.isAborted(b)) {
+			latest[string(r.Key)] = r.Offset
+		}
+	})
+	if err != nil || len(latest) == 0 {
+		return nil, err
+	}
+	err = eachKeyed(v.Start(), end, func(b wire.Batch, r *wire.Record) {
+		if r.Offset < latest[string(r.Key)] {
+			older = append(older, b.Position(r))
+		}
+	})
+	return older, err
+}
+
 // PlanErasure returns the work that removes records from the segment that holds the first of them. It returns nil if
 // that segment is about to be deleted, or is not in a recovery point yet; it seals the segment for that. The owner calls it.
 func (l *Log) PlanErasure(records wire.ErasedRecords) (*Purge, error) {

@@ -111,28 +111,39 @@ func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
 }
 
 // A standby compacts only what its source has had for a while, and that time stands still for such a copy.
-func TestErasureWaitsForACompactedCopyThatStopsFollowing(t *testing.T) {
+// Such a copy cannot be compacted, and yet the key's older value must not take the place of the erased one.
+func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 	testenv.Medium(t)
-	for _, fate := range []string{"deleted", "trashed", "stopped"} {
+	for _, fate := range []string{"deleted", "trashed", "stopped", "deleted first", "trashed first"} {
 		t.Run(fate, func(t *testing.T) {
 			twoSites(t, 1, func(a, b *site) {
 				a.create("orders-other", 1) // so that the mirror goes on
 				a.set("orders", "cleanup.policy", "compact,delete")
-				if fate == "trashed" {
+				if strings.HasPrefix(fate, "trashed") {
 					a.set("orders", "trash.period", "3d")
 				}
 				p := value(a.NewProducer(client.ProducerOptions{}))(a)
 				defer p.Close()
-				put := func(text string) {
-					value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte("k"), Value: []byte(text)}))(a)
+				put := func(key, text string) {
+					value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte(key), Value: []byte(text)}))(a)
 				}
-				put("older-value")
+				put("k", "older-value")
+				put("other", "value-of-the-cut")
 				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 				b.settle("dr")
-				put("Mallory")
+				put("other", "latest-value")
+				put("k", "Mallory")
+				if strings.HasSuffix(fate, "first") { // before the mirror learns of the erasure
+					time.Sleep(time.Second)
+					b.Kill(1)
+				}
 				id := a.eraseValue("Mallory")
-				b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0", "waits for node 1")
-				b.Kill(1)
+				if strings.HasSuffix(fate, "first") {
+					a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+				} else {
+					b.wantReceipt(id, wire.ErasureUnconfirmed, "orders/0", "waits for node 1")
+					b.Kill(1)
+				}
 				b.wantOnDisk("Mallory", true)
 				if fate == "stopped" {
 					a.trimUncopied()
@@ -140,16 +151,11 @@ func TestErasureWaitsForACompactedCopyThatStopsFollowing(t *testing.T) {
 					a.drop("orders")
 				}
 				b.Restart()
-				a.wantReceipt(id, wire.ErasureUnconfirmed, "mirror dr@", "orders/0", "delete it for good")
-				if fate == "trashed" {
-					a.must(a.UndeleteTopic(a.ctx, "orders"))
-				} else {
-					b.drop("orders")
-					b.must(b.ResumeMirror(b.ctx, "dr"))
-				}
-				a.wantReceipt(id, wire.ErasureRemains, "mirror dr@")
+				a.wantReceipt(id, wire.ErasureRemains, "mirror dr@", "copy of orders")
 				b.wantOnDisk("Mallory", false)
 				b.wantOnDisk("older-value", false)
+				b.wantOnDisk("value-of-the-cut", true)
+				b.wantOnDisk("latest-value", true)
 			})
 		})
 	}

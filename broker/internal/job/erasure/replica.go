@@ -89,12 +89,12 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 	}
 	j.blocked, j.start = isBlocked(image, j.replica.ID()), j.replica.View().Start
 	hasRecords := false
-	var notes []coord.Op
+	var notes []coord.Op // and other operations that must precede the confirmations
 	switch v := j.replica.View(); {
 	case v.Err != nil:
 		err = v.Err
 	case j.stage == erased.Compacted:
-		err = w.compact(image, j)
+		notes, err = w.compact(co, image, j)
 	case j.stage == erased.Cleaned:
 		err = w.clean(co, j)
 	default:
@@ -117,7 +117,8 @@ func (w *replicaWorker) serve(co *task.Coro, j job) (ops []coord.Op, err error) 
 	return append(notes, ops...), err
 }
 
-func (w *replicaWorker) compact(image *coord.Image, j job) error {
+// compact succeeds once the replica has no older values, or with the operations that add those to the erasures.
+func (w *replicaWorker) compact(co *task.Coro, image *coord.Image, j job) ([]coord.Op, error) {
 	var target wire.Offset
 	var newest int64
 	for _, p := range j.parts {
@@ -126,10 +127,18 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 	}
 	v, t := j.replica.View(), image.TopicByID(j.replica.ID().Topic)
 	if target = w.reachable(image, j.replica, target); !t.Config.Cleanup.Compacts() || max(v.Log.Cleaned(), v.Start) >= target {
-		return nil
+		return nil, nil
 	}
 	if lag := t.Config.CompactionLag; time.Duration(w.Node.Now().Wall-newest)*time.Millisecond < lag {
-		return fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
+		return nil, fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
+	}
+	isUnnamed := func(p erased.Part) bool {
+		_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
+		return note.Version == 0
+	}
+	// A copy is compacted only up to its cut, which stands still once the copy no longer follows its source.
+	if t.Config.Mirror == coord.MirrorTarget && !slices.ContainsFunc(j.parts, isUnnamed) && v.End >= target {
+		return w.eraseOlderValues(co, image, j, v)
 	}
 	// After a restore or a loss, another batch may reach across the target. Compaction would stop before that batch.
 	if last, err := v.Log.Find(target-1, v.End, 1); err == nil && last.Len > 0 {
@@ -138,16 +147,35 @@ func (w *replicaWorker) compact(image *coord.Image, j job) error {
 		}
 	}
 	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
-		return fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
+		return nil, fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
 	}
-	isNamed := func(p erased.Part) bool {
-		_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
-		return note.Version != 0
+	return nil, errNotYet
+}
+
+// eraseOlderValues returns the operations that add to each erasure the earlier records of its keys.
+func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
+	byErasure, read := map[string][]erased.Part{}, 0
+	for _, p := range j.parts {
+		byErasure[p.Erasure] = append(byErasure[p.Erasure], p)
 	}
-	if t.Config.Mirror == coord.MirrorTarget && slices.ContainsFunc(j.parts, isNamed) { // a copy is compacted only up to its cut
-		return errors.New("older values stay until the copy follows its source again, or you delete it for good")
+	pause := func(bytes int) {
+		if read += bytes; read >= stepBytes {
+			w.Purger.Throttle(co, j.replica.Dir(), int64(read))
+			read = 0
+		}
 	}
-	return errNotYet
+	var added []erased.Part
+	for _, id := range slices.Sorted(maps.Keys(byErasure)) {
+		older, err := v.Log.OlderValues(erased.RecordsOf(byErasure[id]), v.Stable, pause)
+		if err != nil {
+			return nil, err
+		}
+		known := slices.DeleteFunc(slices.Collect(erased.Parts(image, id)), func(p erased.Part) bool { return p.Partition != j.replica.ID() })
+		if older = slices.DeleteFunc(older, erased.RecordsOf(known).Has); len(older) > 0 {
+			added = append(added, erased.NewParts(erased.Part{Erasure: id, Partition: j.replica.ID(), Topic: byErasure[id][0].Topic}, older)...)
+		}
+	}
+	return erased.AddOps(image, added), nil
 }
 
 // reachable lowers an offset that was committed once, if the partition has lost its records since.

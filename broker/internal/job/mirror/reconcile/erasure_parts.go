@@ -89,9 +89,6 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 		return nil, nil
 	}
 	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
-	if f.isOrphan(l) {
-		like.CompactTo = 0
-	}
 	if f.Image().Partition(like.Partition) == nil {
 		if f.isOrphan(l) {
 			return nil, nil
@@ -116,7 +113,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 			return nil, nil
 		}
 		return erased.NewParts(like, records), nil
-	case like.CompactTo > 0 && f.FailureOf(like.Partition) == nil:
+	case like.CompactTo > 0 && !f.isOrphan(l) && f.FailureOf(like.Partition) == nil:
 		older, err := verify.Superseded(co, f.Instance, l, n, records.Stored(), p.CompactTo)
 		if err != nil || len(older) == 0 {
 			return parts, err
