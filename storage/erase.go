@@ -30,9 +30,9 @@ func (v *View) FindErased(records wire.ErasedRecords, maxBytes int) (rest wire.E
 	return rest, false, nil
 }
 
-// OlderValues returns the records that compaction would remove in favour of some records of the log. A transaction
+// OlderValues returns the first limit records that compaction would remove in favour of some records of the log. A transaction
 // counts only if it has been committed below stable. It calls pause with the size of each batch that it has read.
-func (v *View) OlderValues(records wire.ErasedRecords, stable wire.Offset, pause func(bytes int)) (older wire.ErasedRecords, _ error) {
+func (v *View) OlderValues(records wire.ErasedRecords, stable wire.Offset, limit int, pause func(bytes int)) (older wire.ErasedRecords, _ error) {
 	d := wire.Decoder{MaxRecords: maxRelative}
 	defer d.Release()
 	eachKeyed := func(from, to wire.Offset, f func(wire.Batch, *wire.Record)) error {
@@ -68,7 +68,7 @@ func (v *View) OlderValues(records wire.ErasedRecords, stable wire.Offset, pause
 		return nil, err
 	}
 	err = eachKeyed(v.Start(), end, func(b wire.Batch, r *wire.Record) {
-		if r.Offset < latest[string(r.Key)] {
+		if r.Offset < latest[string(r.Key)] && len(older) < limit {
 			older = append(older, b.Position(r))
 		}
 	})

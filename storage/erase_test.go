@@ -39,7 +39,7 @@ func TestOlderValues(t *testing.T) {
 	}
 	f := func(want string, erased ...wire.ErasedRecord) {
 		t.Helper()
-		older, err := v.OlderValues(erased, l.Stable(v.End()), func(int) {})
+		older, err := v.OlderValues(erased, l.Stable(v.End()), 4, func(int) {})
 		noError(t, err)
 		var offsets []wire.Offset
 		for _, r := range older {
@@ -56,5 +56,6 @@ func TestOlderValues(t *testing.T) {
 	f("[1 8]", positions[10])
 	f("[]", positions[12]) // open
 	f("[0 3 5 7]", positions[3], positions[12], positions[13])
+	f("[0 1 3 5]", positions[10], positions[13])                                  // up to the limit
 	f("[]", wire.ErasedRecord{Offset: 5, Time: 1}, wire.ErasedRecord{Offset: 99}) // those of another history
 }

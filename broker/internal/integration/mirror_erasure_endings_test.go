@@ -111,6 +111,11 @@ func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
 }
 
 // A standby compacts only what its source has had for a while, and that time stands still for such a copy.
+func (s *site) putOrder(key, text string) {
+	record := client.Record{Topic: "orders", Pinned: true, Key: []byte(key), Value: []byte(text)}
+	value(sendEvents(s.ctx, s.Client, wire.None, []client.Record{record}))(s)
+}
+
 // Such a copy cannot be compacted, and yet the key's older value must not take the place of the erased one.
 func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 	testenv.Medium(t)
@@ -122,17 +127,12 @@ func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 				if strings.HasPrefix(fate, "trashed") {
 					a.set("orders", "trash.period", "3d")
 				}
-				p := value(a.NewProducer(client.ProducerOptions{}))(a)
-				defer p.Close()
-				put := func(key, text string) {
-					value(p.Produce(a.ctx, client.Record{Topic: "orders", Pinned: true, Key: []byte(key), Value: []byte(text)}))(a)
-				}
-				put("k", "older-value")
-				put("other", "value-of-the-cut")
+				a.putOrder("k", "older-value")
+				a.putOrder("other", "value-of-the-cut")
 				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
 				b.settle("dr")
-				put("other", "latest-value")
-				put("k", "Mallory")
+				a.putOrder("other", "latest-value")
+				a.putOrder("k", "Mallory")
 				if strings.HasSuffix(fate, "first") { // before the mirror learns of the erasure
 					time.Sleep(time.Second)
 					b.Kill(1)
@@ -159,6 +159,69 @@ func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The source only compacts the older value away, so its dead letter stays there.
+func TestStandbyKeepsTheLetterOfAnOlderValue(t *testing.T) {
+	testenv.Medium(t)
+	for _, fate := range []string{"the copy misses the record", "the source deletes the topic"} {
+		t.Run(fate, func(t *testing.T) {
+			twoSites(t, 1, func(a, b *site) {
+				a.set("orders", "cleanup.policy", "compact,delete")
+				a.putOrder("k", "Mallory")
+				stop := a.rejectMallory()
+				time.Sleep(10 * time.Second)
+				stop()
+				b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+				b.settle("dr")
+				deletes := fate == "the source deletes the topic"
+				if !deletes {
+					b.Kill(1)
+				}
+				a.putOrder("k", "Trent")
+				if deletes {
+					time.Sleep(time.Second)
+					b.Kill(1)
+				}
+				id := a.eraseValue("Trent")
+				a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+				if deletes {
+					a.drop("orders")
+				}
+				b.Restart()
+				a.wantReceipt(id, map[bool]wire.ErasureState{false: wire.ErasureConfirmed, true: wire.ErasureRemains}[deletes], "mirror dr@")
+				orders, _ := b.read("orders")
+				b.want("the orders", orders, "[]")
+				for _, s := range []*site{a, b} {
+					letters, _ := s.read(wire.DeadLetterTopic("ship"))
+					s.want("the letters", letters, "[0:Mallory]")
+				}
+			})
+		})
+	}
+}
+
+func TestErasureEndsInTheCopyOfARestoredTopicThatIsDeleted(t *testing.T) {
+	testenv.Medium(t)
+	twoSites(t, 1, func(a, b *site) {
+		a.set("orders", "cleanup.policy", "compact,delete")
+		a.putOrder("k", "older-value")
+		a.putOrder("k", "Mallory")
+		const url = "file:///backups"
+		backups, renamed := a.Operator().Backups(), client.BackupRestoreOptions{Topics: map[string]string{"orders": "orders-restored"}}
+		value(backups.Wait(a.ctx, value(backups.Create(a.ctx, url, client.BackupOptions{}))(a), nil))(a)
+		value(backups.Wait(a.ctx, value(backups.Restore(a.ctx, url, renamed))(a), nil))(a)
+		b.must(b.CreateMirror(b.ctx, a.spec("dr")))
+		b.settle("dr")
+		b.Kill(1)
+		id := a.eraseValue("Mallory")
+		a.wantReceipt(id, wire.ErasureUnconfirmed, "a last search has found no more")
+		a.drop("orders-restored")
+		b.Restart()
+		a.wantReceipt(id, wire.ErasureRemains, "copy of orders-restored")
+		b.wantOnDisk("Mallory", false)
+		b.wantOnDisk("older-value", false)
+	}, func(c *broker.Config, _ *broker.Env) { c.BackupRoot = "file:///" })
 }
 
 func TestReceiptNamesTheMirrorOfACopyThatIsDeleted(t *testing.T) {

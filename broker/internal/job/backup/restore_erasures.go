@@ -65,7 +65,7 @@ func (s *Service) loadErasures(r repo.Repo, j *job, p *plan) (*planErasures, err
 		for _, part := range e.parts {
 			name, inBackup := p.names[part.Partition.Topic]
 			applies = applies || p.partition(part.Partition) != nil
-			if !withCopies || !slices.Contains(e.Topics, part.Topic) || !inBackup && !p.mayHaveCopiesOf(part.Topic) {
+			if !withCopies || part.Older || !slices.Contains(e.Topics, part.Topic) || !inBackup && !p.mayHaveCopiesOf(part.Topic) {
 				continue
 			}
 			for _, r := range part.Records() {
@@ -201,7 +201,7 @@ func (d *driver) importOps(image *coord.Image, e knownErasure) (ops []coord.Op) 
 		if !known && slices.Contains(e.Topics, p.Topic) && !slices.Contains(h.Topics, t.Name) {
 			h.Topics = append(h.Topics, t.Name)
 		}
-		like := erased.Part{Erasure: e.ID, Partition: d.plan.local(source), Topic: t.Name, CompactTo: min(p.CompactTo, source.End)}
+		like := erased.Part{Erasure: e.ID, Partition: d.plan.local(source), Topic: t.Name, CompactTo: min(p.CompactTo, source.End), Older: p.Older}
 		for _, part := range erased.NewParts(like, restoredRecords(p, source)) {
 			if added[part.Key()] {
 				continue

@@ -68,7 +68,7 @@ func (x *partIndex) follow(image *coord.Image) {
 
 func (x *partIndex) add(name partName, p erased.Part) {
 	records := p.Records()
-	if len(records) == 0 {
+	if len(records) == 0 || p.Older {
 		return
 	}
 	if x.spans[p.Partition] == nil {

@@ -21,6 +21,8 @@ const stepBytes = 1 << 20
 // errNotYet says that a replica has begun something that ends by itself.
 var errNotYet = errors.New("not yet")
 
+var errTooManyOlder = errors.New("its keys have too many older values; they stay until the copy follows its source again, or you delete it for good")
+
 // A replicaWorker takes the local replicas through the stages of the open parts. It belongs to Service.replicaLoop.
 type replicaWorker struct {
 	*Service
@@ -166,16 +168,22 @@ func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j jo
 	}
 	var added []erased.Part
 	for _, id := range slices.Sorted(maps.Keys(byErasure)) {
-		older, err := v.Log.OlderValues(erased.RecordsOf(byErasure[id]), v.Stable, pause)
+		older, err := v.Log.OlderValues(erased.RecordsOf(byErasure[id]), v.Stable, wire.MaxErased+1, pause)
 		if err != nil {
 			return nil, err
 		}
+		if len(older) > wire.MaxErased {
+			return nil, errTooManyOlder
+		}
 		known := slices.DeleteFunc(slices.Collect(erased.Parts(image, id)), func(p erased.Part) bool { return p.Partition != j.replica.ID() })
 		if older = slices.DeleteFunc(older, erased.RecordsOf(known).Has); len(older) > 0 {
-			added = append(added, erased.NewParts(erased.Part{Erasure: id, Partition: j.replica.ID(), Topic: byErasure[id][0].Topic}, older)...)
+			added = append(added, erased.NewParts(erased.Part{Erasure: id, Partition: j.replica.ID(), Topic: byErasure[id][0].Topic, Older: true}, older)...)
 		}
 	}
-	return erased.AddOps(image, added), nil
+	if len(added) == 0 {
+		return nil, nil
+	}
+	return w.WithSpace(image, erased.AddOps(image, added))
 }
 
 // reachable lowers an offset that was committed once, if the partition has lost its records since.

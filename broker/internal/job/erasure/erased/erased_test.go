@@ -20,12 +20,13 @@ func TestPartsKeepAnyPositionsAndFitTheMetadata(t *testing.T) {
 			}
 			all = append(all, r)
 		}
-		want, like := wire.SortErased(all), Part{Erasure: "id", Partition: wire.PartitionID{Topic: 7, Partition: 3}, Topic: "orders", CompactTo: 5, Nodes: []wire.NodeID{1, 2}}
+		want, like := wire.SortErased(all), Part{Erasure: "id", Partition: wire.PartitionID{Topic: 7, Partition: 3}, Topic: "orders", CompactTo: 5, Older: len(all)%2 == 0, InStore: len(all)%3 == 0, Nodes: []wire.NodeID{1, 2}}
 		var got wire.ErasedRecords
 		for _, p := range NewParts(like, want) {
 			item := coord.Item{Key: p.Key(), Value: p.Encode()}
 			decoded := PartOf(item)
-			if len(item.Value) > coord.MaxValueBytes || decoded.Key() != item.Key || decoded.Topic != "orders" || !slices.Equal(decoded.Nodes, like.Nodes) {
+			if len(item.Value) > coord.MaxValueBytes || decoded.Key() != item.Key || decoded.Topic != "orders" || !slices.Equal(decoded.Nodes, like.Nodes) ||
+				decoded.Older != like.Older || decoded.InStore != like.InStore {
 				t.Fatalf("%d records: a part of %d bytes comes back as %s", n, len(item.Value), decoded.Key())
 			}
 			got = append(got, decoded.Records()...)

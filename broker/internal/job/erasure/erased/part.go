@@ -22,7 +22,7 @@ var NoPartition = wire.PartitionID{Partition: -1}
 
 // A Part is the work of an erasure in one partition. It is immutable.
 //
-//	| topic u64 | partition i32 | topic's name string | compactTo i64 | purgeTo i64 | stored i32 | inStore bool | nodes []i32 |
+//	| topic u64 | partition i32 | topic's name string | compactTo i64 | purgeTo i64 | stored i32 | flags u8 | nodes []i32 |
 //	| for each record, as varint differences from the one before: offset, append time, time, batch |
 type Part struct {
 	Erasure   string
@@ -31,6 +31,7 @@ type Part struct {
 	CompactTo wire.Offset // each replica first compacts the log below this offset
 	PurgeTo   wire.Offset // each also removes the bytes of trimmed records below this offset
 	Stored    int         // the records that have a place in the log
+	Older     bool        // the records are only older values of erased keys, so their copies stay, as after a compaction
 
 	Finished bool
 	Nodes    []wire.NodeID // the replicas that had checked it when it was finished
@@ -38,6 +39,12 @@ type Part struct {
 
 	records []byte
 }
+
+// The flags of an encoded part.
+const (
+	flagInStore = 1 << iota
+	flagOlder
+)
 
 // NewParts returns like with some records, in as many parts as those need, and at least one.
 func NewParts(like Part, records wire.ErasedRecords) (parts []Part) {
@@ -88,7 +95,14 @@ func (p Part) Key() string {
 func (p Part) Encode() []byte {
 	b := wire.Append32(wire.Append64(nil, p.Partition.Topic), p.Partition.Partition)
 	b = wire.Append64(wire.Append64(wire.AppendString(b, p.Topic), p.CompactTo), p.PurgeTo)
-	b = wire.AppendCount(wire.AppendBool(wire.Append32(b, int32(p.Stored)), p.InStore), len(p.Nodes))
+	var flags byte
+	if p.InStore {
+		flags |= flagInStore
+	}
+	if p.Older {
+		flags |= flagOlder
+	}
+	b = wire.AppendCount(append(wire.Append32(b, int32(p.Stored)), flags), len(p.Nodes))
 	for _, node := range p.Nodes {
 		b = wire.Append32(b, node)
 	}
@@ -101,7 +115,8 @@ func PartOf(item coord.Item) Part {
 	id, _, _ := strings.Cut(item.Key, "/")
 	p := Part{Erasure: id, Partition: wire.PartitionID{Topic: wire.TopicID(r.U64()), Partition: r.I32()}, Topic: r.String()}
 	p.CompactTo, p.PurgeTo, p.Stored = wire.Offset(r.I64()), wire.Offset(r.I64()), int(r.I32())
-	p.InStore = r.Bool()
+	flags := r.U8()
+	p.InStore, p.Older = flags&flagInStore != 0, flags&flagOlder != 0
 	for range r.Count(4) {
 		p.Nodes = append(p.Nodes, wire.NodeID(r.I32()))
 	}

@@ -53,7 +53,7 @@ func newSweep(sw Sweeper, s *erasure.Service, headers []erased.Header) *sweep {
 		e := &sweptErasure{Header: h}
 		w.erasures, w.topics = append(w.erasures, e), append(w.topics, h.Topics...)
 		for p := range erased.Parts(s.Node.Image(), h.ID) {
-			if !slices.Contains(h.Topics, p.Topic) {
+			if p.Older || !slices.Contains(h.Topics, p.Topic) {
 				continue
 			}
 			var created int64

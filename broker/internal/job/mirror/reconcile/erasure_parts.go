@@ -42,7 +42,9 @@ func (f *erasureFollower) store(co *task.Coro, e wire.MirroredErasure) error {
 	}
 	known := map[wire.PartitionID][]wire.ErasedRecord{}
 	for p := range erased.Parts(f.Image(), e.ID) {
-		known[p.Partition] = append(known[p.Partition], p.Records()...)
+		if !p.Older {
+			known[p.Partition] = append(known[p.Partition], p.Records()...)
+		}
 	}
 	for id, records := range known {
 		known[id] = wire.SortErased(records)
@@ -88,7 +90,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 	if !linked || mem.Mutant("mirror confirms an erasure without applying it") || n < 0 || l.Promoted() && int(n) >= len(l.Forks) {
 		return nil, nil
 	}
-	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo}
+	like := erased.Part{Erasure: p.Erasure, Partition: wire.PartitionID{Topic: l.Topic.ID, Partition: n}, Topic: l.Topic.Name, CompactTo: p.CompactTo, Older: p.Older}
 	if f.Image().Partition(like.Partition) == nil {
 		if f.isOrphan(l) {
 			return nil, nil
@@ -118,6 +120,7 @@ func (f *erasureFollower) localParts(co *task.Coro, p erased.Part, known map[wir
 		if err != nil || len(older) == 0 {
 			return parts, err
 		}
+		like.Older = true
 		return append(erased.NewParts(like, older), parts...), nil
 	}
 	return parts, nil
@@ -147,7 +150,11 @@ func (f *erasureFollower) nameOrphans() (ops []coord.Op) {
 		note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: erased.CopySubject(name), Detail: orphanDetail}
 		for _, id := range slices.Sorted(maps.Keys(f.pending)) {
 			h, _ := erased.Find(image, id)
-			if _, stored := erased.Note(image, id, note.Subject); stored.Version == 0 && slices.ContainsFunc(h.Topics, func(t string) bool { return slices.Contains(origins, t) }) {
+			concerned := slices.ContainsFunc(h.Topics, func(t string) bool { return slices.Contains(origins, t) })
+			for p := range erased.Open(image, id) { // the topic may have been restored under another name
+				concerned = concerned || p.Partition.Topic == l.Topic.ID && p.CompactTo > 0
+			}
+			if _, stored := erased.Note(image, id, note.Subject); stored.Version == 0 && concerned {
 				ops = append(ops, erased.NoteOp(id, note))
 			}
 		}
