@@ -130,13 +130,10 @@ type ServerStats struct {
 	SentCopyBytes int64 // ranges, through memory
 }
 
-// Stats returns the counters.
+// Stats returns the counters. It may be called at any time, also before Serve.
 func (s *Server) Stats() ServerStats {
-	s.mu.Lock()
-	n := len(s.conns)
-	s.mu.Unlock()
 	return ServerStats{
-		Conns:         n,
+		Conns:         int(s.count.open.Load()),
 		Accepted:      s.count.accepted.Load(),
 		Refused:       s.count.refused.Load(),
 		Failed:        s.count.failed.Load(),

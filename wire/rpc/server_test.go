@@ -1149,3 +1149,14 @@ func preload(t *testing.T, r *transport.FrameReader, data []byte) {
 		}
 	}
 }
+
+// A health check may come while the listeners start. The race detector judges this test.
+func TestStatsWhileTheServerIsFirstUsed(t *testing.T) {
+	var s Server
+	var first sync.WaitGroup
+	first.Go(s.init)
+	if stats := s.Stats(); stats != (ServerStats{}) {
+		t.Errorf("an unused server has %+v", stats)
+	}
+	first.Wait()
+}
