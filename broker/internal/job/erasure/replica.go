@@ -138,9 +138,13 @@ func (w *replicaWorker) compact(co *task.Coro, image *coord.Image, j job) ([]coo
 		_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
 		return note.Version == 0
 	}
+	waiting := errNotYet
 	// A copy is compacted only up to its cut, which stands still once the copy no longer follows its source.
 	if t.Config.Mirror == coord.MirrorTarget && !slices.ContainsFunc(j.parts, isUnnamed) && v.End >= target {
-		return w.eraseOlderValues(co, image, j, v)
+		if ops, err := w.eraseOlderValues(co, image, j, v); err != errTooManyOlder {
+			return ops, err
+		}
+		waiting = errTooManyOlder // so ask for the compaction, in case the copy follows again
 	}
 	// After a restore or a loss, another batch may reach across the target. Compaction would stop before that batch.
 	if last, err := v.Log.Find(target-1, v.End, 1); err == nil && last.Len > 0 {
@@ -151,7 +155,7 @@ func (w *replicaWorker) compact(co *task.Coro, image *coord.Image, j job) ([]coo
 	if w.Compactor.Follow(j.replica, target); v.Leading && v.Stable < min(target, v.Committed) {
 		return nil, fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
 	}
-	return nil, errNotYet
+	return nil, waiting
 }
 
 // eraseOlderValues returns the operations that add to each erasure the earlier records of its keys.
