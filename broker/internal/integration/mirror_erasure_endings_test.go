@@ -110,13 +110,13 @@ func TestErasureEndsBesideACompactedTopicInTheTrash(t *testing.T) {
 	}
 }
 
-// A standby compacts only what its source has had for a while, and that time stands still for such a copy.
 func (s *site) putOrder(key, text string) {
 	record := client.Record{Topic: "orders", Pinned: true, Key: []byte(key), Value: []byte(text)}
 	value(sendEvents(s.ctx, s.Client, wire.None, []client.Record{record}))(s)
 }
 
-// Such a copy cannot be compacted, and yet the key's older value must not take the place of the erased one.
+// A standby compacts only what its source has had for a while, and that time stands still for such a copy.
+// Yet the key's older value must not take the place of the erased one.
 func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 	testenv.Medium(t)
 	for _, fate := range []string{"deleted", "trashed", "stopped", "deleted first", "trashed first"} {
@@ -156,6 +156,8 @@ func TestErasureEndsInACompactedCopyThatStopsFollowing(t *testing.T) {
 				b.wantOnDisk("older-value", false)
 				b.wantOnDisk("value-of-the-cut", true)
 				b.wantOnDisk("latest-value", true)
+				b.want("the records of the receipt", value(b.Operator().DescribeErasure(b.ctx, id))(b).Records, "1")
+				b.wantReceipt(id, wire.ErasureRemains, "orders/0", "1 records")
 			})
 		})
 	}

@@ -194,5 +194,8 @@ func (s *Service) WithSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, err
 	if forgotten == 0 {
 		return nil, wire.Errorf(wire.CodeQuota, "the unfinished erasures have reached their limit of %d MiB; see `teralog erasure ls`", erased.MaxBytes>>20)
 	}
-	return all[:max(len(erased.Fitting(all)), len(ops))], nil
+	if len(erased.Fitting(ops)) < len(ops) { // the caller needs several commands anyway
+		return all, nil
+	}
+	return erased.Fitting(all), nil
 }

@@ -30,4 +30,6 @@ func TestIndexFollowsAPartUntilItIsForgotten(t *testing.T) {
 	finish, _ := finishOps(h.Node.Image()) // since the topic is gone
 	after(finish, "[{3 0 30 0}] []")
 	after(erased.ForgetOps(h.Node.Image(), "e"), "[] []")
+	parts[0].Older = true // their retries go on
+	after(erased.AddOps(h.Node.Image(), parts), "[] []")
 }

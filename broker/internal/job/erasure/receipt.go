@@ -42,9 +42,11 @@ func (s *Service) Receipt(image *coord.Image, h erased.Header) wire.Erasure {
 	byPartition := map[wire.PartitionID][]erased.Part{}
 	for p := range erased.Parts(image, h.ID) {
 		byPartition[p.Partition] = append(byPartition[p.Partition], p)
-		if slices.Contains(h.Topics, p.Topic) {
+		switch {
+		case p.Older: // nor does the source count what its compaction removes
+		case slices.Contains(h.Topics, p.Topic):
 			e.Records += int64(p.Stored)
-		} else {
+		default:
 			e.Copies += int64(p.Stored)
 		}
 	}
@@ -66,7 +68,9 @@ func (s *Service) Receipt(image *coord.Image, h erased.Header) wire.Erasure {
 func partitionStatement(image *coord.Image, parts []erased.Part) wire.ErasureStatement {
 	first, records := parts[0], 0
 	for _, p := range parts {
-		records += p.Stored
+		if !p.Older {
+			records += p.Stored
+		}
 	}
 	statement := func(state wire.ErasureState, format string, args ...any) wire.ErasureStatement {
 		detail := fmt.Sprintf("%d records; ", records) + fmt.Sprintf(format, args...)

@@ -21,13 +21,13 @@ const stepBytes = 1 << 20
 // errNotYet says that a replica has begun something that ends by itself.
 var errNotYet = errors.New("not yet")
 
-var errTooManyOlder = errors.New("its keys have too many older values; they stay until the copy follows its source again, or you delete it for good")
-
 // A replicaWorker takes the local replicas through the stages of the open parts. It belongs to Service.replicaLoop.
 type replicaWorker struct {
 	*Service
 	round   time.Duration   // the last one of the purger that has been seen
 	started map[string]bool // the erasures whose rewrites have begun
+
+	oversized map[searchID]searchResult
 }
 
 // A job is the parts of one replica that are at the same stage.
@@ -37,6 +37,8 @@ type job struct {
 	parts   []erased.Part
 	blocked bool        // the replica is of a delay topic that cannot pass its records on, so nothing trims them
 	start   wire.Offset // of its log, when the job began
+
+	orphaned bool // the parts are of one erasure, and cannot count on a compaction; see isOrphaned
 }
 
 func (w *replicaWorker) pass(co *task.Coro) (again bool) {
@@ -68,10 +70,27 @@ func (w *replicaWorker) jobs(image *coord.Image) (jobs []job) {
 		}
 	}
 	w.round, w.started = round, started
+	maps.DeleteFunc(w.oversized, func(id searchID, _ searchResult) bool { return !started[id.erasure] })
 	for _, id := range slices.SortedFunc(maps.Keys(byPartition), comparePartitions) {
+		replica := w.Node.Set().Replica(id)
+		if replica == nil {
+			continue
+		}
 		for stage, parts := range byPartition[id] {
-			if replica := w.Node.Set().Replica(id); replica != nil && len(parts) > 0 {
-				jobs = append(jobs, job{replica: replica, stage: erased.Stage(stage), parts: parts})
+			var shared []erased.Part
+			orphaned := map[string][]erased.Part{} // apart, since one erasure may have to wait for an operator
+			for _, p := range parts {
+				if erased.Stage(stage) == erased.Compacted && isOrphaned(image, p) {
+					orphaned[p.Erasure] = append(orphaned[p.Erasure], p)
+				} else {
+					shared = append(shared, p)
+				}
+			}
+			if len(shared) > 0 {
+				jobs = append(jobs, job{replica: replica, stage: erased.Stage(stage), parts: shared})
+			}
+			for _, erasure := range slices.Sorted(maps.Keys(orphaned)) {
+				jobs = append(jobs, job{replica: replica, stage: erased.Compacted, parts: orphaned[erasure], orphaned: true})
 			}
 		}
 	}
@@ -134,13 +153,8 @@ func (w *replicaWorker) compact(co *task.Coro, image *coord.Image, j job) ([]coo
 	if lag := t.Config.CompactionLag; time.Duration(w.Node.Now().Wall-newest)*time.Millisecond < lag {
 		return nil, fmt.Errorf("older values stay for the topic's compaction.lag of %v", lag)
 	}
-	isUnnamed := func(p erased.Part) bool {
-		_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
-		return note.Version == 0
-	}
 	waiting := errNotYet
-	// A copy is compacted only up to its cut, which stands still once the copy no longer follows its source.
-	if t.Config.Mirror == coord.MirrorTarget && !slices.ContainsFunc(j.parts, isUnnamed) && v.End >= target {
+	if j.orphaned && v.Committed >= target {
 		if ops, err := w.eraseOlderValues(co, image, j, v); err != errTooManyOlder {
 			return ops, err
 		}
@@ -156,38 +170,6 @@ func (w *replicaWorker) compact(co *task.Coro, image *coord.Image, j job) ([]coo
 		return nil, fmt.Errorf("older values stay while a transaction is open at offset %d", v.Stable)
 	}
 	return nil, waiting
-}
-
-// eraseOlderValues returns the operations that add to each erasure the earlier records of its keys.
-func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
-	byErasure, read := map[string][]erased.Part{}, 0
-	for _, p := range j.parts {
-		byErasure[p.Erasure] = append(byErasure[p.Erasure], p)
-	}
-	pause := func(bytes int) {
-		if read += bytes; read >= stepBytes {
-			w.Purger.Throttle(co, j.replica.Dir(), int64(read))
-			read = 0
-		}
-	}
-	var added []erased.Part
-	for _, id := range slices.Sorted(maps.Keys(byErasure)) {
-		older, err := v.Log.OlderValues(erased.RecordsOf(byErasure[id]), v.Stable, wire.MaxErased+1, pause)
-		if err != nil {
-			return nil, err
-		}
-		if len(older) > wire.MaxErased {
-			return nil, errTooManyOlder
-		}
-		known := slices.DeleteFunc(slices.Collect(erased.Parts(image, id)), func(p erased.Part) bool { return p.Partition != j.replica.ID() })
-		if older = slices.DeleteFunc(older, erased.RecordsOf(known).Has); len(older) > 0 {
-			added = append(added, erased.NewParts(erased.Part{Erasure: id, Partition: j.replica.ID(), Topic: byErasure[id][0].Topic, Older: true}, older)...)
-		}
-	}
-	if len(added) == 0 {
-		return nil, nil
-	}
-	return w.WithSpace(image, erased.AddOps(image, added))
 }
 
 // reachable lowers an offset that was committed once, if the partition has lost its records since.

@@ -58,7 +58,7 @@ type Service struct {
 // New returns a service whose work begins when Changed finds some.
 func New(c Config) *Service {
 	s := &Service{Config: c}
-	s.replicaLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("an erasure", 1, 1).NewGroup(), needed: s.hasParts, pass: (&replicaWorker{Service: s}).pass}
+	s.replicaLoop = loop{node: c.Node, group: c.Work.NewDetachedQueue("an erasure", 1, 1).NewGroup(), needed: s.hasParts, pass: (&replicaWorker{Service: s, oversized: map[searchID]searchResult{}}).pass}
 	s.finishLoop = loop{node: c.Node, group: c.Work.NewQueue("the end of an erasure", 1, 1).NewGroup(), needed: s.hasParts, pass: s.finishParts}
 	s.sweepLoop = loop{node: c.Node, group: c.Work.NewQueue("an erasure's search for copies", 1, 1).NewGroup(), needed: s.unswept.any,
 		pass: func(co *task.Coro) (again bool) {

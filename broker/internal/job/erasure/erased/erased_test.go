@@ -36,3 +36,11 @@ func TestPartsKeepAnyPositionsAndFitTheMetadata(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderValuesDoNotReplaceThePartOfTheSameRecords(t *testing.T) {
+	records := wire.ErasedRecords{{Offset: 3}}
+	matches, older := NewParts(Part{CompactTo: 5}, records)[0], NewParts(Part{CompactTo: 5, Older: true}, records)[0]
+	if matches.Key() == older.Key() {
+		t.Errorf("both have the key %s", older.Key())
+	}
+}

@@ -87,7 +87,11 @@ func RecordsOf(parts []Part) wire.ErasedRecords {
 
 // Key returns that of the part's item. It follows from the content, so a part that is added again changes nothing.
 func (p Part) Key() string {
-	sum := sha256.Sum256(wire.Append64(wire.Append64(slices.Clone(p.records), p.CompactTo), p.PurgeTo))
+	content := wire.Append64(wire.Append64(slices.Clone(p.records), p.CompactTo), p.PurgeTo)
+	if p.Older { // the same records may be matches in another part
+		content = append(content, flagOlder)
+	}
+	sum := sha256.Sum256(content)
 	return fmt.Sprintf("%s/%v/%x", p.Erasure, p.Partition, sum[:8])
 }
 

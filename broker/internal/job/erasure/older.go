@@ -1,0 +1,75 @@
+package erasure
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
+	"github.com/teralog/teralog/coord"
+	"github.com/teralog/teralog/internal/base/task"
+	"github.com/teralog/teralog/repl"
+	"github.com/teralog/teralog/wire"
+)
+
+var errTooManyOlder = errors.New("its keys have more older values than the erasure can list; they stay until the copy follows its source again, or you delete it for good")
+
+// A searchID names the search of one erasure for older values in one partition.
+type searchID struct {
+	erasure   string
+	partition wire.PartitionID
+}
+
+// A searchResult is kept of a search whose records did not fit, so that the log is not read again until they may.
+type searchResult struct {
+	count int         // a lower bound of the older values
+	start wire.Offset // of the log; retention may lower the count
+}
+
+// isOrphaned reports whether a part is in a mirror's copy that has stopped following its source.
+// A copy is compacted only up to its cut, which then stands still.
+func isOrphaned(image *coord.Image, p erased.Part) bool {
+	_, note := erased.Note(image, p.Erasure, erased.CopySubject(p.Topic))
+	t := image.TopicByID(p.Partition.Topic)
+	return note.Version != 0 && t != nil && t.Config.Mirror == coord.MirrorTarget
+}
+
+// eraseOlderValues returns the operations that add to the erasure of a job the earlier records of its keys.
+// An erasure takes wire.MaxErased of those, and none while unfinished erasures fill the tables.
+func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
+	id := searchID{j.parts[0].Erasure, j.replica.ID()}
+	room, listed := wire.MaxErased, 0
+	var parts []erased.Part
+	for p := range erased.Parts(image, id.erasure) {
+		if p.Older {
+			room -= p.Stored
+		}
+		if p.Partition == id.partition {
+			if parts = append(parts, p); p.Older {
+				listed += p.Stored
+			}
+		}
+	}
+	forget, err := w.WithSpace(image, nil)
+	if err != nil || room < 0 {
+		room = 0
+	}
+	if last := w.oversized[id]; last.start == v.Start && last.count > listed+room {
+		return nil, errTooManyOlder
+	}
+	known, read := erased.RecordsOf(parts), 0
+	older, err := v.Log.OlderValues(erased.RecordsOf(j.parts), v.Stable, len(known)+room+1, func(bytes int) {
+		if read += bytes; read >= stepBytes {
+			w.Purger.Throttle(co, j.replica.Dir(), int64(read))
+			read = 0
+		}
+	})
+	if older = slices.DeleteFunc(older, known.Has); err != nil || len(older) == 0 {
+		return nil, err
+	}
+	if len(older) > room {
+		w.oversized[id] = searchResult{listed + len(older), v.Start}
+		return nil, errTooManyOlder
+	}
+	like := erased.Part{Erasure: id.erasure, Partition: id.partition, Topic: j.parts[0].Topic, Older: true}
+	return append(forget, erased.AddOps(image, erased.NewParts(like, older))...), nil
+}
