@@ -145,7 +145,13 @@ func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureReques
 		h.Phase = erased.Searching
 	}
 	h.Interrupted, h.Unreadable, h.Cancelled = false, max(req.Unreadable, 0), max(req.Cancelled, 0)
-	return s.WithSpace(image, append(ops, h.Op()))
+	forget, err := s.MakeSpace(image, h.ID)
+	if err != nil {
+		return nil, err
+	}
+	ops = append(ops, h.Op())
+	all := slices.Concat(ops, forget)
+	return all[:max(len(erased.Fitting(all)), len(ops))], nil // one command
 }
 
 func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts []erased.Part, _ error) {
@@ -176,16 +182,17 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 	return parts, nil
 }
 
-// WithSpace adds the operations that forget the oldest finished erasures, if the tables are full.
-func (s *Service) WithSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, error) {
+// MakeSpace returns the operations that forget the oldest finished erasures, if the tables are full. It spares
+// the erasure that is to grow. The operations may be split among commands, and the last ones may be left out.
+func (s *Service) MakeSpace(image *coord.Image, growing string) (ops []coord.Op, _ error) {
 	if erased.Bytes(image) < erased.MaxBytes {
-		return ops, nil
+		return nil, nil
 	}
 	const forgottenAtOnce = 20
-	all, forgotten := ops, 0
+	forgotten := 0
 	for h := range erased.Headers(image) {
-		if h.Phase == erased.Swept && s.Receipt(image, h).State <= wire.ErasureRemains {
-			all = append(all, erased.ForgetOps(image, h.ID)...)
+		if h.ID != growing && h.Phase == erased.Swept && s.Receipt(image, h).State <= wire.ErasureRemains {
+			ops = append(ops, erased.ForgetOps(image, h.ID)...)
 			if forgotten++; forgotten == forgottenAtOnce {
 				break
 			}
@@ -194,8 +201,5 @@ func (s *Service) WithSpace(image *coord.Image, ops []coord.Op) ([]coord.Op, err
 	if forgotten == 0 {
 		return nil, wire.Errorf(wire.CodeQuota, "the unfinished erasures have reached their limit of %d MiB; see `teralog erasure ls`", erased.MaxBytes>>20)
 	}
-	if len(erased.Fitting(ops)) < len(ops) { // the caller needs several commands anyway
-		return all, nil
-	}
-	return erased.Fitting(all), nil
+	return ops, nil
 }

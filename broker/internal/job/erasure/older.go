@@ -3,6 +3,7 @@ package erasure
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/teralog/teralog/broker/internal/job/erasure/erased"
 	"github.com/teralog/teralog/coord"
@@ -19,11 +20,13 @@ type searchID struct {
 	partition wire.PartitionID
 }
 
-// A searchResult is kept of a search whose records did not fit, so that the log is not read again until they may.
+// A searchResult is kept of a search whose records did not fit, so that the log is not read again and again.
 type searchResult struct {
-	count int         // a lower bound of the older values
-	start wire.Offset // of the log; retention may lower the count
+	count int           // a lower bound of the older values
+	until time.Duration // on the monotonic clock; compaction, retention and other erasures may lower the count
 }
+
+const searchResultLife = time.Hour
 
 // isOrphaned reports whether a part is in a mirror's copy that has stopped following its source.
 // A copy is compacted only up to its cut, which then stands still.
@@ -33,12 +36,9 @@ func isOrphaned(image *coord.Image, p erased.Part) bool {
 	return note.Version != 0 && t != nil && t.Config.Mirror == coord.MirrorTarget
 }
 
-// eraseOlderValues returns the operations that add to the erasure of a job the earlier records of its keys.
-// An erasure takes wire.MaxErased of those, and none while unfinished erasures fill the tables.
-func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
-	id := searchID{j.parts[0].Erasure, j.replica.ID()}
-	room, listed := wire.MaxErased, 0
-	var parts []erased.Part
+// partsOf returns the parts of the search's partition, the number of older values in those, and how many more the erasure takes.
+func (id searchID) partsOf(image *coord.Image) (parts []erased.Part, listed, room int) {
+	room = wire.MaxErased
 	for p := range erased.Parts(image, id.erasure) {
 		if p.Older {
 			room -= p.Stored
@@ -49,11 +49,18 @@ func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j jo
 			}
 		}
 	}
-	forget, err := w.WithSpace(image, nil)
-	if err != nil || room < 0 {
+	return parts, listed, max(room, 0)
+}
+
+// eraseOlderValues returns the operations that add to the erasure of a job the earlier records of its keys.
+// An erasure takes about wire.MaxErased of those, and none while unfinished erasures fill the tables.
+func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
+	id := searchID{j.parts[0].Erasure, j.replica.ID()}
+	parts, listed, room := id.partsOf(image)
+	if _, err := w.MakeSpace(image, id.erasure); err != nil {
 		room = 0
 	}
-	if last := w.oversized[id]; last.start == v.Start && last.count > listed+room {
+	if last := w.oversized[id]; w.Node.Now().Mono < last.until && last.count > listed+room {
 		return nil, errTooManyOlder
 	}
 	known, read := erased.RecordsOf(parts), 0
@@ -63,11 +70,20 @@ func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j jo
 			read = 0
 		}
 	})
-	if older = slices.DeleteFunc(older, known.Has); err != nil || len(older) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	if len(older) > room {
-		w.oversized[id] = searchResult{listed + len(older), v.Start}
+	if older = slices.DeleteFunc(older, known.Has); len(older) > room {
+		w.oversized[id] = searchResult{listed + len(older), w.Node.Now().Mono + searchResultLife}
+		return nil, errTooManyOlder
+	}
+	image = w.Node.Image() // other replicas have searched meanwhile
+	parts, _, room = id.partsOf(image)
+	if older = slices.DeleteFunc(older, erased.RecordsOf(parts).Has); len(older) == 0 {
+		return nil, nil
+	}
+	forget, err := w.MakeSpace(image, id.erasure)
+	if err != nil || len(older) > room {
 		return nil, errTooManyOlder
 	}
 	like := erased.Part{Erasure: id.erasure, Partition: id.partition, Topic: j.parts[0].Topic, Older: true}

@@ -75,12 +75,12 @@ func (f *erasureFollower) store(co *task.Coro, e wire.MirroredErasure) error {
 	if !f.Ended() {
 		h.Awaits = f.Name
 	}
-	// The header comes first, so that a failure leaves no part of an erasure that counts as finished.
-	ops, err := f.Erasures().WithSpace(image, append([]coord.Op{h.Op()}, ops...))
+	forget, err := f.Erasures().MakeSpace(image, h.ID)
 	if err != nil {
 		return err
 	}
-	return f.put(co, ops)
+	// The header comes first, so that a failure leaves no part of an erasure that counts as finished.
+	return f.put(co, slices.Concat([]coord.Op{h.Op()}, ops, forget))
 }
 
 // localParts returns what a part of the source means for its copy, unless that is stored already.
