@@ -59,9 +59,13 @@ func TestErasureWithTooManyOlderValuesWaitsAlone(t *testing.T) {
 		if read := b.Disk(1).CountBytes(vfs.OpRead); read >= wire.MaxErased {
 			t.Errorf("the standby has read %d bytes while it waited, which is another search", read)
 		}
-		time.Sleep(time.Hour) // the next search finds two values fewer, which fit
-		a.ctx, b.ctx = a.t.Context(), b.t.Context()
+		a.ctx, b.ctx = a.t.Context(), b.t.Context() // without a deadline
+		time.Sleep(30 * time.Minute)
+		a.wantFinding("erasure_overdue", true)
+		b.wantFinding("erasure_overdue", true)
+		time.Sleep(30 * time.Minute) // the hourly search finds two values fewer, which fit
 		a.wantReceipt(large, wire.ErasureRemains, "mirror dr@")
+		b.wantFinding("erasure_overdue", false)
 		b.wantOnDisk("Mallory", false)
 	})
 }
