@@ -145,13 +145,10 @@ func (s *Service) admit(image *coord.Image, user string, req *wire.ErasureReques
 		h.Phase = erased.Searching
 	}
 	h.Interrupted, h.Unreadable, h.Cancelled = false, max(req.Unreadable, 0), max(req.Cancelled, 0)
-	forget, err := s.MakeSpace(image, h.ID)
-	if err != nil {
+	if err := s.MakeSpace(image, h.ID); err != nil {
 		return nil, err
 	}
-	ops = append(ops, h.Op())
-	all := slices.Concat(ops, forget)
-	return all[:max(len(erased.Fitting(all)), len(ops))], nil // one command
+	return append(ops, h.Op()), nil
 }
 
 func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts []erased.Part, _ error) {
@@ -182,20 +179,33 @@ func (s *Service) partsOf(image *coord.Image, req *wire.ErasureRequest) (parts [
 	return parts, nil
 }
 
-// MakeSpace returns the operations that forget the oldest finished erasures, if the tables are full. It spares
-// the erasure that is to grow. The operations may be split among commands, and the last ones may be left out.
-func (s *Service) MakeSpace(image *coord.Image, growing string) (ops []coord.Op, _ error) {
+// MakeSpace starts to forget the oldest finished erasures, if the tables are full. It spares the erasure that is to grow.
+func (s *Service) MakeSpace(image *coord.Image, growing string) error {
+	ops, err := s.forgetOps(image, growing)
+	if len(ops) > 0 {
+		s.Node.Submit(coord.Put{Ops: ops}, func(coord.Result, error) {}) // after a failure, the next addition tries again
+	}
+	return err
+}
+
+// forgetOps returns the command of MakeSpace. It must not be split, or a receipt could lose its notes and turn to confirmed.
+func (s *Service) forgetOps(image *coord.Image, growing string) (ops []coord.Op, _ error) {
 	if erased.Bytes(image) < erased.MaxBytes {
 		return nil, nil
 	}
 	const forgottenAtOnce = 20
 	forgotten := 0
 	for h := range erased.Headers(image) {
-		if h.ID != growing && h.Phase == erased.Swept && s.Receipt(image, h).State <= wire.ErasureRemains {
-			ops = append(ops, erased.ForgetOps(image, h.ID)...)
-			if forgotten++; forgotten == forgottenAtOnce {
-				break
-			}
+		if h.ID == growing || h.Phase != erased.Swept || s.Receipt(image, h).State > wire.ErasureRemains {
+			continue
+		}
+		more := append(ops, erased.ForgetOps(image, h.ID)...)
+		if len(erased.Fitting(more)) < len(more) {
+			break
+		}
+		ops = more
+		if forgotten++; forgotten == forgottenAtOnce {
+			break
 		}
 	}
 	if forgotten == 0 {

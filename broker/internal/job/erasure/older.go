@@ -57,7 +57,7 @@ func (id searchID) partsOf(image *coord.Image) (parts []erased.Part, listed, roo
 func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j job, v *repl.View) ([]coord.Op, error) {
 	id := searchID{j.parts[0].Erasure, j.replica.ID()}
 	parts, listed, room := id.partsOf(image)
-	if _, err := w.MakeSpace(image, id.erasure); err != nil {
+	if _, err := w.forgetOps(image, id.erasure); err != nil {
 		room = 0
 	}
 	if last := w.oversized[id]; w.Node.Now().Mono < last.until && last.count > listed+room {
@@ -82,10 +82,9 @@ func (w *replicaWorker) eraseOlderValues(co *task.Coro, image *coord.Image, j jo
 	if older = slices.DeleteFunc(older, erased.RecordsOf(parts).Has); len(older) == 0 {
 		return nil, nil
 	}
-	forget, err := w.MakeSpace(image, id.erasure)
-	if err != nil || len(older) > room {
+	if len(older) > room || w.MakeSpace(image, id.erasure) != nil {
 		return nil, errTooManyOlder
 	}
 	like := erased.Part{Erasure: id.erasure, Partition: id.partition, Topic: j.parts[0].Topic, Older: true}
-	return append(forget, erased.AddOps(image, erased.NewParts(like, older))...), nil
+	return erased.AddOps(image, erased.NewParts(like, older)), nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"iter"
 	"regexp"
+	"slices"
 
 	"github.com/teralog/teralog/coord"
 	"github.com/teralog/teralog/wire"
@@ -138,12 +139,21 @@ func Bytes(image *coord.Image) (sum int) {
 	return sum
 }
 
-// ForgetOps deletes a finished erasure. Its header goes last, so the operations may be split among commands.
-func ForgetOps(image *coord.Image, id string) (ops []coord.Op) {
-	for _, table := range []string{FinishedTable, ConfirmationsTable, NotesTable} {
+// ForgetOps returns one command that deletes a finished erasure. It fails if an item has changed since image.
+// An erasure that is too large for one command loses only some of its parts, and its receipt says so.
+func ForgetOps(image *coord.Image, id string) []coord.Op {
+	deletions := func(table string) (ops []coord.Op) {
 		for item := range image.Items(table, id+"/") {
-			ops = append(ops, coord.Op{Table: table, Key: item.Key, Delete: true})
+			ops = append(ops, coord.Op{Table: table, Key: item.Key, Delete: true, Expect: item.Version})
 		}
+		return ops
 	}
-	return append(ops, coord.Op{Table: HeadersTable, Key: id, Delete: true})
+	h, _ := Find(image, id)
+	parts := deletions(FinishedTable)
+	all := slices.Concat(parts, deletions(ConfirmationsTable), deletions(NotesTable), []coord.Op{{Table: HeadersTable, Key: id, Delete: true, Expect: h.Version}})
+	if len(Fitting(all)) == len(all) {
+		return all
+	}
+	note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "this receipt", Detail: "is incomplete: the erasure is being forgotten to make space"}
+	return Fitting(append([]coord.Op{NoteOp(id, note)}, parts...))
 }

@@ -11,7 +11,7 @@ import (
 // Erasures is the part of package erasure that a standby needs.
 type Erasures interface {
 	Receipt(*coord.Image, erased.Header) wire.Erasure
-	MakeSpace(image *coord.Image, growing string) ([]coord.Op, error)
+	MakeSpace(image *coord.Image, growing string) error
 }
 
 // An ErasedIndex finds this cluster's erased records by partition. It is safe for concurrent use.

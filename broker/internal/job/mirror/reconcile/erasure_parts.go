@@ -75,12 +75,11 @@ func (f *erasureFollower) store(co *task.Coro, e wire.MirroredErasure) error {
 	if !f.Ended() {
 		h.Awaits = f.Name
 	}
-	forget, err := f.Erasures().MakeSpace(image, h.ID)
-	if err != nil {
+	if err := f.Erasures().MakeSpace(image, h.ID); err != nil {
 		return err
 	}
 	// The header comes first, so that a failure leaves no part of an erasure that counts as finished.
-	return f.put(co, slices.Concat([]coord.Op{h.Op()}, ops, forget))
+	return f.put(co, append([]coord.Op{h.Op()}, ops...))
 }
 
 // localParts returns what a part of the source means for its copy, unless that is stored already.
