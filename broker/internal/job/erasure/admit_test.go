@@ -58,7 +58,12 @@ func TestForgettingLeavesNoMisleadingReceipt(t *testing.T) {
 	for _, id := range slices.Sorted(maps.Keys(sizes)) {
 		addFinished(h, id, sizes[id])
 	}
-	for _, want := range []string{"b c d", "c d", "c (incomplete) d", ""} {
+	var notes []coord.Op
+	for i := range 2_500 { // a command deletes about 1,000 such notes
+		notes = append(notes, erased.NoteOp("d", wire.ErasureStatement{State: wire.ErasureConfirmed, Subject: fmt.Sprintf("z%0880d", i)}))
+	}
+	put(h, notes...)
+	for _, want := range []string{"b c d", "c d", "c (incomplete) d", "d", "d (incomplete)", "d (incomplete)", ""} {
 		h.Must(s.MakeSpace(h.Node.Image(), "new"))
 		h.Must(h.Wait(h.Node.Barrier))
 		h.Settle()
@@ -76,8 +81,8 @@ func TestForgettingLeavesNoMisleadingReceipt(t *testing.T) {
 			t.Fatalf("%q is left, want %q", got, want)
 		}
 	}
-	if n := h.Node.Image().TableLen(erased.FinishedTable); n != 0 {
-		t.Errorf("%d parts are left", n)
+	if parts, notes := h.Node.Image().TableLen(erased.FinishedTable), len(erased.Notes(h.Node.Image(), "d")); parts+notes != 0 {
+		t.Errorf("%d parts and %d notes are left", parts, notes)
 	}
 }
 

@@ -139,21 +139,19 @@ func Bytes(image *coord.Image) (sum int) {
 	return sum
 }
 
-// ForgetOps returns one command that deletes a finished erasure. It fails if an item has changed since image.
-// An erasure that is too large for one command loses only some of its parts, and its receipt says so.
-func ForgetOps(image *coord.Image, id string) []coord.Op {
-	deletions := func(table string) (ops []coord.Op) {
+// ForgetOps returns one command that deletes a finished erasure. It fails if an item to delete has changed since image.
+// An erasure that is too large for one command loses only some of its items, and its receipt says so.
+func ForgetOps(image *coord.Image, id string) (ops []coord.Op) {
+	for _, table := range []string{FinishedTable, ConfirmationsTable, NotesTable} {
 		for item := range image.Items(table, id+"/") {
 			ops = append(ops, coord.Op{Table: table, Key: item.Key, Delete: true, Expect: item.Version})
 		}
-		return ops
 	}
 	h, _ := Find(image, id)
-	parts := deletions(FinishedTable)
-	all := slices.Concat(parts, deletions(ConfirmationsTable), deletions(NotesTable), []coord.Op{{Table: HeadersTable, Key: id, Delete: true, Expect: h.Version}})
-	if len(Fitting(all)) == len(all) {
-		return all
+	if ops = append(ops, coord.Op{Table: HeadersTable, Key: id, Delete: true, Expect: h.Version}); len(Fitting(ops)) == len(ops) {
+		return ops
 	}
-	note := wire.ErasureStatement{State: wire.ErasureRemains, Subject: "this receipt", Detail: "is incomplete: the erasure is being forgotten to make space"}
-	return Fitting(append([]coord.Op{NoteOp(id, note)}, parts...))
+	note := NoteOp(id, wire.ErasureStatement{State: wire.ErasureRemains, Subject: "this receipt", Detail: "is incomplete: the erasure is being forgotten to make space"})
+	ops = slices.DeleteFunc(ops, func(op coord.Op) bool { return op.Table == HeadersTable || op.Key == note.Key })
+	return Fitting(append([]coord.Op{note}, ops...))
 }
